@@ -158,7 +158,7 @@ impl<'a> Machine<'a> {
         if !is_known || self.limitation().is_some() {
             MachinePhase::Unknown
         } else if self.return_requests().is_empty() {
-            match self.awaited().is_empty() {
+            match self.awaited(|_| String::new()).is_empty() {
                 true => MachinePhase::InService,
                 false => MachinePhase::Returning,
             }
@@ -182,6 +182,11 @@ impl<'a> Machine<'a> {
 
     /// Describes the phase in one sentence, without a full stop.
     pub fn describe(&self) -> String {
+        self.describe_with(|server| server.status.clone())
+    }
+
+    /// Like [`Machine::describe`], with the caller's words for the state of a server.
+    pub fn describe_with(&self, state: impl Fn(&ServerStatus) -> String) -> String {
         let name = &self.name;
         match self.phase() {
             MachinePhase::Unknown => {
@@ -220,13 +225,13 @@ impl<'a> Machine<'a> {
             }
             MachinePhase::Empty => format!("{name} is empty and can be patched"),
             MachinePhase::Returning => {
-                format!("{name} is waiting for {}", self.awaited().join(", "))
+                format!("{name} is waiting for {}", self.awaited(state).join(", "))
             }
         }
     }
 
     /// The parts of a ready machine that do not work yet.
-    fn awaited(&self) -> Vec<String> {
+    fn awaited(&self, state: impl Fn(&ServerStatus) -> String) -> Vec<String> {
         let agent = self.node.filter(|node| !node.state().replicates());
         let agent = agent.map(|node| format!("its agent ({})", node.state));
         let servers = self
@@ -239,7 +244,7 @@ impl<'a> Machine<'a> {
         agent
             .into_iter()
             .chain(application.map(|a| format!("its application ({})", a.describe())))
-            .chain(servers.map(|s| format!("{} ({})", s.path(), s.status)))
+            .chain(servers.map(|s| format!("{} ({})", s.path(), state(s))))
             .collect()
     }
 

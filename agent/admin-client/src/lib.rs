@@ -1,5 +1,5 @@
-//! The failover drill, the support bundle and the availability report. `ha-cli` and the web UI both
-//! run this code, each with its own client of the Control API.
+//! The failover drill, the support bundle, the availability report, and the names and states that
+//! users read. `ha-cli` and the web UI both run this code, each with its own client of the Control API.
 
 #![forbid(unsafe_code)]
 #![allow(
@@ -14,5 +14,9 @@ pub mod cautions;
 pub mod csv;
 pub mod drill;
 pub mod health;
+pub mod names;
+pub mod redundancy;
+pub mod states;
+pub mod vip_moves;
 
 pub use call_error::CallError;

@@ -5,6 +5,8 @@ use crate::context::Context;
 use crate::context::quorum::QuorumLoss;
 use crate::error::RequestError;
 use crate::permissions::{Permission, authorize};
+use ha_admin_client::names::Names;
+use ha_admin_client::vip_moves;
 use ha_core::base::units::millis;
 use ha_core::base::version::RecordVersion;
 use ha_core::model::{ClusterConfig, diff};
@@ -17,7 +19,7 @@ use ha_node_transport::listener::ClientCredential;
 use ha_proto::control as pb;
 use std::collections::BTreeMap;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 use tokio_stream::Stream;
 use tokio_stream::wrappers::ReceiverStream;
@@ -63,11 +65,12 @@ pub(crate) fn events(
             }
             polls = polls.wrapping_add(1);
             let facts = cx.consensus.facts();
+            let names = LazyLock::new(|| names(&facts.config));
             let log = &facts.events;
             let later = log.after(seq).filter(|e| e.at.0 >= r.since_ms);
             let described = later.map(|e| (e, describe_event(&facts, &e.what, Wording::Display)));
             let matching = described.filter(|(e, line)| {
-                line.contains(&r.grep) || matches_elsewhere(&facts, e, &r.grep)
+                line.contains(&r.grep) || matches_elsewhere(&facts, &names, e, &r.grep)
             });
             let mut found: Vec<_> = matching.map(|(e, line)| (e.clone(), line)).collect();
             if first && r.limit > 0 && found.len() > r.limit as usize {
@@ -88,7 +91,7 @@ pub(crate) fn events(
                     kind: e.what.kind().to_owned(),
                     text,
                     transition: transition(&e.what),
-                    headline: headline(&facts, &e.what).unwrap_or_default(),
+                    headline: headline(&facts, &names, &e.what).unwrap_or_default(),
                     severity: severities
                         .get(&e.seq)
                         .copied()
@@ -113,16 +116,46 @@ pub(crate) fn events(
 
 /// Searches an event's kind, label, actor, headline and audit wording, which earlier releases
 /// displayed.
-fn matches_elsewhere(facts: &Facts, event: &EventRecord, text: &str) -> bool {
+fn matches_elsewhere(facts: &Facts, names: &Names, event: &EventRecord, text: &str) -> bool {
     event.what.kind().contains(text)
         || label(event.what.kind()) == text
         || event.by.contains(text)
-        || headline(facts, &event.what).is_some_and(|line| line.contains(text))
+        || headline(facts, names, &event.what).is_some_and(|line| line.contains(text))
         || describe(facts, &event.what, Wording::Audit, diff::changes).contains(text)
 }
 
-/// A server's health transition in the words of the first page, by the current configuration.
-fn headline(facts: &Facts, what: &EventKind) -> Option<String> {
+/// The backends that have a display name, and their servers.
+fn names(config: &ClusterConfig) -> Names {
+    let mut names = Names::default();
+    for backend in config.backends.iter() {
+        let name = config.display_names.backend_name(&backend.name);
+        if name == backend.name {
+            continue;
+        }
+        for server in &backend.servers {
+            let node = server.node.as_deref().unwrap_or_default();
+            names.add_server(&backend.name, name, &server.name, node);
+        }
+    }
+    names
+}
+
+/// The event in the words of the first page, if its text has others. The names are those of the
+/// current configuration.
+fn headline(facts: &Facts, names: &Names, what: &EventKind) -> Option<String> {
+    match what {
+        EventKind::ServerWentUp { .. } | EventKind::ServerWentDown { .. } => {
+            transition_headline(facts, what)
+        }
+        EventKind::OwnerChanged { .. } => Some(vip_moves::event(&what.to_string())),
+        _ => {
+            let text = what.to_string();
+            Some(names.in_text(&text)).filter(|shown| *shown != text)
+        }
+    }
+}
+
+fn transition_headline(facts: &Facts, what: &EventKind) -> Option<String> {
     let (server, failure) = match what {
         EventKind::ServerWentUp { server, .. } => (server, None),
         EventKind::ServerWentDown { server, why } => (server, Some(why)),

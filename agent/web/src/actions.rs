@@ -5,8 +5,9 @@ use crate::form::{Form, encoded};
 use crate::view::Confirmation;
 use crate::view::fields::{Fields, hidden};
 use crate::view::patch::cut_off_note;
-use crate::view::redundancy::Fallback;
 use ha_admin_client::cautions;
+use ha_admin_client::names::Names;
+use ha_admin_client::redundancy::Fallback;
 use ha_core::base::units::{count, millis, parse_duration};
 use ha_proto::ApplicationState;
 use ha_proto::Machine;
@@ -132,10 +133,14 @@ impl Action {
             (Action::Patch, _) if !is_node => effects.push(format!("No node has the address {target}. If an agent runs on that machine, patch its node too.")),
             _ => {}
         }
+        let names = Names::of(s);
+        for line in effects.iter_mut().chain(&mut outages) {
+            *line = names.in_text(line);
+        }
         Some(Confirmation {
             word: self.word(),
             target: target.to_owned(),
-            title,
+            title: names.in_text(&title),
             button,
             effects,
             outages,
@@ -207,7 +212,7 @@ impl Action {
         let mut lines = match self {
             Action::Patch => vec![
                 format!(
-                    "{sessions} on {}. Open sessions can finish, and sticky clients move at their next connection.",
+                    "{sessions} for {}. Open sessions can finish, and sticky clients move at their next connection.",
                     listed(&targets.servers)
                 ),
                 "The machine then enters maintenance, and stays there until you return it."

@@ -1,6 +1,9 @@
 //! Fetches the cluster data that the web UI displays.
 
 use crate::Client;
+use ha_admin_client::vip_moves;
+use ha_config::month::Day;
+use ha_config::time_text::TimeZone;
 use ha_proto::control::{
     BackendStats, EventRecord, EventsRequest, Failover, FailoversRequest, NotifiesRequest,
     NotifyInfo, OutagePeriod, OutagesReply, OutagesRequest, ServerStatus, Stats, StatsReply,
@@ -30,20 +33,22 @@ pub struct Snapshot {
     pub tokens: Vec<TokenInfo>,
     /// The recent outages. Empty if the cluster keeps no history yet.
     pub outages: OutagesReply,
+    /// The days that `outages` covers, oldest first.
+    pub days: Vec<Day>,
     /// The periods since the oldest of `moves` in which no node is known to have had the VIP.
     pub vacancies: Vec<OutagePeriod>,
     pub now_ms: u64,
 }
 
 impl Snapshot {
-    /// Fetches `outages`. The range moves once a minute, so that it causes few live updates.
-    pub async fn add_outages(&mut self, client: &mut Client) {
+    /// Fetches `outages` for the latest `days` in `zone`.
+    pub async fn add_outages(&mut self, client: &mut Client, zone: &TimeZone) {
         if self.status.frontends.len() > STRIPS_MAX {
             return;
         }
-        let minute = self.now_ms.next_multiple_of(MINUTE_MS);
+        self.days = Day::latest(OUTAGE_DAYS, self.now_ms, zone);
         let request = OutagesRequest {
-            since_ms: minute.saturating_sub(OUTAGE_DAYS * 24 * 60 * MINUTE_MS),
+            since_ms: self.days[0].bounds.start,
             ..OutagesRequest::default()
         };
         // The rest of the page is useful without the history.
@@ -54,7 +59,8 @@ impl Snapshot {
 
     /// Fetches `moves`, `failovers` and `vacancies`.
     pub async fn add_owner_history(&mut self, client: &mut Client) -> Result<(), Status> {
-        self.moves = events(client, 0, OWNER_CHANGED, MOVES).await?;
+        // The API filters by substring, and the kind of an owner change covers other events too.
+        self.moves = events(client, 0, vip_moves::EPOCH, MOVES).await?;
         // Older agents have no failover reports.
         if let Ok(reply) = client.failovers(FailoversRequest::default()).await {
             self.failovers = reply.into_inner().failovers;
@@ -107,20 +113,10 @@ impl Snapshot {
 
 /// With more frontends, the cards have no strips, because each poll could fetch megabytes.
 const STRIPS_MAX: usize = 50;
-pub const MINUTE_MS: u64 = 60_000;
-/// How far a service's card looks back for the last outage.
-pub const OUTAGE_DAYS: u64 = 30;
+/// How far a service's card looks back.
+pub const OUTAGE_DAYS: usize = 30;
 /// The number of entries in the VIP owner history.
 const MOVES: u32 = 10;
-/// Selects the events for VIP owner changes. The API filters by substring, and their kind also
-/// covers other events. A test keeps this in step with the event's text.
-const OWNER_CHANGED: &str = ", epoch ";
-
-/// Leaves the epoch out of the text of a VIP owner change.
-pub fn without_epoch(text: &str) -> String {
-    let (before, after) = text.split_once(OWNER_CHANGED).unwrap_or((text, ""));
-    before.to_owned() + after.trim_start_matches(|c: char| c.is_ascii_digit())
-}
 
 /// Fetches a snapshot. Without a leader, the agent returns its last known state.
 pub async fn fetch(client: &Client, now_ms: u64) -> Result<Snapshot, Status> {
@@ -256,26 +252,6 @@ fn saturate(count: u64) -> u32 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ha_core::base::id::Epoch;
-    use ha_core::state::events::EventKind;
-
-    #[test]
-    fn the_search_text_selects_only_owner_changes() {
-        let changed = EventKind::OwnerChanged {
-            node: "node-1".into(),
-            epoch: Epoch(7),
-            reason: String::new(),
-        };
-        assert!(changed.to_string().contains(OWNER_CHANGED), "{changed}");
-        assert_eq!(
-            without_epoch(&changed.to_string()),
-            "node-1 acquired the virtual IP: "
-        );
-        let flapping = EventKind::OwnerFlapping {
-            node: "node-1".into(),
-        };
-        assert!(!flapping.to_string().contains(OWNER_CHANGED), "{flapping}");
-    }
 
     #[test]
     fn an_owner_does_not_hold_the_vip_during_an_outage() {

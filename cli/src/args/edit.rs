@@ -63,7 +63,7 @@ pub struct NewService {
     servers: Option<String>,
     /// Name of the virtual IP [default: the first]
     #[arg(long, value_name = "NAME")]
-    virtual_ip: Option<String>,
+    pub virtual_ip: Option<String>,
     /// Do not balance: add the ports and the health check to the virtual IP itself
     #[arg(long, conflicts_with = "servers")]
     failover_only: bool,
@@ -72,7 +72,7 @@ pub struct NewService {
 #[derive(Debug, Args, Serialize)]
 #[group(required = true)]
 pub struct ServiceOptions {
-    /// Name that people see; commands keep the identifier
+    /// Name that people see; the identifier stays
     #[arg(long, value_name = "TEXT")]
     display_name: Option<String>,
     /// All ports of the service, such as 515,9100-9102,udp/161
@@ -118,7 +118,7 @@ pub enum ServerCommand {
     Remove {
         /// BACKEND/SERVER
         #[arg(value_parser = server_name)]
-        server: (String, String),
+        server: String,
         #[command(flatten)]
         flags: EditFlags,
     },
@@ -128,18 +128,18 @@ pub enum ServerCommand {
 pub struct ServerArgs {
     /// BACKEND/SERVER
     #[arg(value_parser = server_name)]
-    pub server: (String, String),
+    pub server: String,
     #[command(flatten)]
     pub options: ServerOptions,
     #[command(flatten)]
     pub flags: EditFlags,
 }
 
-fn server_name(text: &str) -> Result<(String, String), &'static str> {
-    let (backend, server) = text
-        .split_once('/')
-        .ok_or("use BACKEND/SERVER, as `ha-cli status` shows it")?;
-    Ok((backend.to_owned(), server.to_owned()))
+fn server_name(text: &str) -> Result<String, &'static str> {
+    if text.contains('/') || ha_admin_client::names::is_server_title(text) {
+        return Ok(text.to_owned());
+    }
+    Err("use BACKEND/SERVER, or the name that `ha-cli status` shows")
 }
 
 #[derive(Debug, Args, Serialize)]

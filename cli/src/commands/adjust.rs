@@ -85,7 +85,7 @@ async fn adjust(
         ctx.out.json(&mark_in_memory(reply, in_memory))?;
         return Ok(Exit::Done);
     }
-    ctx.out.line(&format!("{}: {text}", servers.join(", ")))?;
+    ctx.say(&format!("{}: {text}", servers.join(", ")))?;
     Ok(Exit::Done)
 }
 
@@ -108,7 +108,7 @@ pub(super) async fn unbind(ctx: &mut Context, client: String, yes: bool) -> Resu
             servers.join(", ")
         ),
     };
-    ctx.out.line(&line)?;
+    ctx.say(&line)?;
     Ok(Exit::Done)
 }
 
@@ -160,7 +160,7 @@ fn pinned(ctx: &Context, reply: &serde_json::Value, line: &str) -> Result<Exit, 
     if ctx.out.is_json() {
         ctx.out.json(reply)?;
     } else {
-        ctx.out.line(line)?;
+        ctx.say(line)?;
     }
     Ok(Exit::Done)
 }

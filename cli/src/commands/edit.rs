@@ -54,24 +54,32 @@ pub(super) async fn port(ctx: &mut Context, command: PortCommand) -> Result<Exit
 pub(super) async fn server(ctx: &mut Context, command: ServerCommand) -> Result<Exit, Failure> {
     let (job, values, flags) = match command {
         ServerCommand::Add(args) => {
-            let ((backend, name), mut values) = (args.server, values(args.options));
+            let (backend, name) = split_server(&args.server)?;
+            let mut values = values(args.options);
             values.insert("name".to_owned(), name);
             (Job::AddServer { backend }, values, args.flags)
         }
         ServerCommand::Set(args) => {
-            let (backend, name) = args.server;
+            let (backend, name) = split_server(&args.server)?;
             (
                 Job::ChangeServer { backend, name },
                 values(args.options),
                 args.flags,
             )
         }
-        ServerCommand::Remove {
-            server: (backend, name),
-            flags,
-        } => (Job::RemoveServer { backend, name }, Values::new(), flags),
+        ServerCommand::Remove { server, flags } => {
+            let (backend, name) = split_server(&server)?;
+            (Job::RemoveServer { backend, name }, Values::new(), flags)
+        }
     };
     run(ctx, job, values, flags).await
+}
+
+fn split_server(path: &str) -> Result<(String, String), Failure> {
+    let (backend, server) = path
+        .split_once('/')
+        .ok_or_else(|| Failure::usage(format!("{path} is a backend: use BACKEND/SERVER")))?;
+    Ok((backend.to_owned(), server.to_owned()))
 }
 
 pub(super) async fn check(ctx: &mut Context, command: CheckCommand) -> Result<Exit, Failure> {

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use ha_core::base::text::printable;
+use ha_core::model::check::HealthReason;
 use ha_core::state::events::label::label;
+use ha_proto::ServerState;
 use ha_proto::control::EventRecord;
 use tokio_stream::StreamExt;
 
@@ -125,6 +127,35 @@ fn show(out: &Output, event: &EventRecord) -> Result<(), Failure> {
         None if by.is_empty() => String::new(),
         None => format!("  (by {by})"),
     };
-    let (kind, text) = (label(&event.kind), printable(&event.text));
+    let kind = label(&event.kind);
+    let text = if out.is_terminal() {
+        in_plain_words(event)
+    } else {
+        event.text.clone()
+    };
+    let text = printable(&text);
     out.line(&format!("{when}  {kind:<19}  {text}{by}"))
+}
+
+/// The headline if there is one, with the cause of a failed check.
+fn in_plain_words(event: &EventRecord) -> String {
+    if event.headline.is_empty() {
+        return event.text.clone();
+    }
+    let failure = event
+        .transition
+        .as_ref()
+        .filter(|t| ServerState::parse(&t.to).is_down());
+    let Some(failure) = failure else {
+        return event.headline.clone();
+    };
+    let reason = HealthReason {
+        text: failure.text.clone(),
+        check: failure.check.clone(),
+        ..HealthReason::from(failure.code.as_str())
+    };
+    match reason.summary().as_str() {
+        "" => event.headline.clone(),
+        cause => format!("{} Cause: {cause}", event.headline),
+    }
 }

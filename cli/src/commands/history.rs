@@ -41,7 +41,7 @@ pub(super) async fn run(ctx: &mut Context, args: HistoryArgs) -> Result<Exit, Fa
         "no past sessions; `ha-cli sessions` lists open ones",
     )?;
     if !found.next.is_empty() {
-        ctx.out.line(&format!(
+        ctx.say(&format!(
             "for older sessions, repeat the command with --after {}",
             found.next
         ))?;
@@ -131,8 +131,7 @@ fn print_last_uses(
     } in uses
     {
         let at = local_time::seconds(*began_ms);
-        ctx.out
-            .line(&format!("{client} had last connected to {server} at {at}"))?;
+        ctx.say(&format!("{client} had last connected to {server} at {at}"))?;
     }
     if past.next.is_empty() {
         return print_sessions(ctx, past, "no past sessions up to that time");
@@ -165,19 +164,19 @@ fn print_sessions(ctx: &Context, found: &JournalReply, when_empty: &str) -> Resu
         "REASON",
     ]);
     for s in &found.sessions {
-        table.row(row(s));
+        table.row(row(ctx, s));
     }
     ctx.out.table(&table, when_empty)
 }
 
-fn row(s: &JournalSession) -> [Cell; 11] {
+fn row(ctx: &Context, s: &JournalSession) -> [Cell; 11] {
     let port = match s.protocol.as_str() {
         "udp" => format!("udp/{}", s.port),
         _ => s.port.to_string(),
     };
     let server = match s.server.as_str() {
         "" => Cell::tinted("none", Tint::Warn),
-        server => server.into(),
+        server => ctx.names.server(server).into(),
     };
     [
         local_time::seconds(s.began_ms).into(),
@@ -186,7 +185,7 @@ fn row(s: &JournalSession) -> [Cell; 11] {
             lasted => lasted.into(),
         },
         s.client.as_str().into(),
-        s.frontend.as_str().into(),
+        ctx.names.service(&s.frontend).into(),
         port.into(),
         server,
         s.node.as_str().into(),
@@ -206,7 +205,7 @@ async fn erase(ctx: &mut Context, client: String, yes: bool) -> Result<Exit, Fai
         ctx.out.json(&erased)?;
         return Ok(Exit::Done);
     }
-    ctx.out.line(&format!(
+    ctx.say(&format!(
         "{} will be erased from the connection history within seconds",
         erased.clients
     ))?;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ha_admin_client::cautions;
-use ha_core::base::units::count;
+use ha_core::base::units::{count, measured};
 use ha_proto::control::StatusReply;
 
 use super::Context;
@@ -70,8 +70,10 @@ pub(super) async fn transfer(
     } else {
         let also = if owns_vip { " and VIP owner" } else { "" };
         ctx.out.line(&format!(
-            "{} is now the leader{also} (was {}); the transfer took {} ms",
-            moved.to, moved.from, moved.took_ms
+            "{} is now the leader{also} (was {}); the transfer took {}",
+            moved.to,
+            moved.from,
+            measured(moved.took_ms)
         ))?;
     }
     Ok(Exit::Done)

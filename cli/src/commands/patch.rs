@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use ha_admin_client::states;
 use ha_core::base::units::millis;
 use ha_os::process::StopSignal;
 use ha_proto::control::{SetStateRequest, StatusReply};
@@ -150,11 +151,16 @@ async fn follow(
 ) -> Result<StatusReply, Failure> {
     let (mut stop, mut progress) = (StopSignal::listen()?, Progress::new(&ctx.out));
     let mut line = format!("{name} has not reached its new state yet");
+    let is_for_person = ctx.is_for_person();
     let continues =
         |m: &Machine<'_>| m.phase() == MachinePhase::Unknown || pending.contains(&m.phase());
     let check = |status: &StatusReply, _| match Machine::find(status, name).filter(continues) {
         Some(machine) => {
-            line = machine.describe();
+            line = if is_for_person {
+                states::of_machine(status, &machine)
+            } else {
+                machine.describe()
+            };
             progress.show(&line, &line);
             None
         }
@@ -181,7 +187,7 @@ fn report(
         return Err(Failure::new(Exit::Cancelled, machine.describe()).remedy(remedy));
     }
     if !ctx.out.is_json() {
-        return ctx.out.line(&machine.describe());
+        return ctx.say(&machine.describe());
     }
     let servers: Vec<String> = machine.servers.iter().map(|s| s.path()).collect();
     let result = json!({ "machine": machine.name, "result": goal, "servers": servers });

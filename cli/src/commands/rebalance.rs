@@ -29,7 +29,7 @@ pub(super) async fn run(ctx: &mut Context, args: RebalanceArgs) -> Result<Exit, 
         }
         cancelled
             .iter()
-            .try_for_each(|spread| say(ctx, &spread.progress()))?;
+            .try_for_each(|spread| say(ctx, &ctx.names.in_spread(spread).progress()))?;
         return finish(ctx, cancelled);
     }
     let mut spreads = ctx
@@ -41,7 +41,7 @@ pub(super) async fn run(ctx: &mut Context, args: RebalanceArgs) -> Result<Exit, 
         .await?;
     spreads
         .iter()
-        .try_for_each(|spread| show(ctx, &spread.summary(), spread))?;
+        .try_for_each(|spread| show(ctx, &ctx.names.in_spread(spread).summary(), spread))?;
     let changes = |s: &&Spread| s.can_improve() || (s.is_running() && args.idle.is_some());
     let moves: u64 = spreads.iter().filter(changes).map(|s| s.moves).sum();
     if spreads.iter().any(|s| changes(&s)) && !args.dry_run {
@@ -78,8 +78,9 @@ async fn follow(
     limit: Duration,
 ) -> Result<Exit, Failure> {
     let (mut stop, mut progress) = (StopSignal::listen()?, Progress::new(&ctx.out));
-    let describe =
-        |spreads: &[Spread]| Vec::from_iter(spreads.iter().map(Spread::progress)).join("; ");
+    let names = ctx.names.clone();
+    let progress_of = |spread: &Spread| names.in_text(&names.in_spread(spread).progress());
+    let describe = |spreads: &[Spread]| Vec::from_iter(spreads.iter().map(progress_of)).join("; ");
     let mut config_version = None;
     let check = |status: &StatusReply, _| {
         let is_reconfigured =
@@ -114,13 +115,13 @@ async fn follow(
             } else {
                 Exit::Cancelled
             };
-            Failure::new(exit, spread.progress())
+            Failure::new(exit, names.in_spread(spread).progress())
                 .remedy("run `ha-cli rebalance` again when all servers are in service")
         }),
     };
     spreads
         .iter()
-        .try_for_each(|spread| show(ctx, &spread.progress(), spread))?;
+        .try_for_each(|spread| show(ctx, &ctx.names.in_spread(spread).progress(), spread))?;
     let done = finish(ctx, spreads)?;
     failure.map_or(Ok(done), Err)
 }
@@ -165,10 +166,10 @@ fn show(ctx: &Context, heading: &str, spread: &Spread) -> Result<(), Failure> {
     let mut servers = Table::new(&["SERVER", ">DEVICES", ">TARGET", "NOTE"]);
     for s in &spread.servers {
         servers.row([
-            s.server.as_str().into(),
+            ctx.names.server(&s.server).into(),
             s.clients.into(),
             s.target.into(),
-            s.note().into(),
+            ctx.names.in_text(&s.note()).into(),
         ]);
     }
     ctx.out.table(&servers, "no servers")?;
@@ -176,7 +177,7 @@ fn show(ctx: &Context, heading: &str, spread: &Spread) -> Result<(), Failure> {
     for c in spread.rebalancing.iter().flat_map(|r| &r.remaining) {
         remaining.row([
             c.client.as_str().into(),
-            c.server.as_str().into(),
+            ctx.names.server(&c.server).into(),
             span(c.longest_idle_ms).into(),
         ]);
     }
@@ -191,7 +192,7 @@ fn say(ctx: &Context, line: &str) -> Result<(), Failure> {
     if ctx.out.is_json() {
         Ok(())
     } else {
-        ctx.out.line(line)
+        ctx.say(line)
     }
 }
 
@@ -206,7 +207,7 @@ fn finish(ctx: &Context, spreads: Vec<Spread>) -> Result<Exit, Failure> {
 pub(super) fn offer(ctx: &Context, status: &StatusReply) -> Result<(), Failure> {
     match status.spreads.iter().find(|s| s.deserves_offer()) {
         Some(spread) if status.cut_off.is_empty() => {
-            say(ctx, &spread.imbalance())?;
+            say(ctx, &ctx.names.in_spread(spread).imbalance())?;
             say(
                 ctx,
                 "next, when no other server needs maintenance: ha-cli rebalance",

@@ -1,5 +1,6 @@
 //! Scheduled maintenance: `maintenance --at`, `--cancel` and its table in `status`.
 
+use ha_admin_client::names::Names;
 use ha_core::base::units::millis;
 use ha_proto::control::{PlanRequest, PlannedMaintenance};
 use serde_json::json;
@@ -46,7 +47,7 @@ pub(super) async fn plan(
         until_ms,
         ..
     } = &planned;
-    ctx.out.line(&format!(
+    ctx.say(&format!(
         "maintenance of {target} is scheduled from {} until {}; check `ha-cli status` \
          to confirm that it starts",
         local_time::minute(*from_ms),
@@ -54,9 +55,9 @@ pub(super) async fn plan(
     ))?;
     if drain_at_ms < from_ms {
         let drain = local_time::minute(*drain_at_ms);
-        ctx.out.line(&format!("draining starts at {drain}"))?;
+        ctx.say(&format!("draining starts at {drain}"))?;
     }
-    ctx.out.line(&format!(
+    ctx.say(&format!(
         "to cancel it or end it early, run `ha-cli maintenance {target} --cancel`"
     ))?;
     Ok(Exit::Done)
@@ -73,14 +74,13 @@ pub(super) async fn cancel(ctx: &mut Context, target: String) -> Result<Exit, Fa
         ctx.out
             .json(&json!({ "target": target, "result": "cancelled" }))?;
     } else {
-        ctx.out
-            .line(&format!("scheduled maintenance of {target} is cancelled"))?;
+        ctx.say(&format!("scheduled maintenance of {target} is cancelled"))?;
     }
     Ok(Exit::Done)
 }
 
 /// The table of scheduled and active maintenance.
-pub(super) fn table(planned: &[PlannedMaintenance]) -> Table {
+pub(super) fn table(planned: &[PlannedMaintenance], names: &Names) -> Table {
     let mut table = Table::new(&["MAINTENANCE", "STATE", "FROM", "UNTIL", "BY", "NOTE"]);
     for p in planned {
         let (state, tint) = match p.state.as_str() {
@@ -94,7 +94,7 @@ pub(super) fn table(planned: &[PlannedMaintenance]) -> Table {
             waits => format!("waiting: {waits}"),
         };
         table.row([
-            p.target.as_str().into(),
+            names.in_text(&p.target).into(),
             Cell::tinted(state, tint),
             local_time::minute(p.from_ms).into(),
             local_time::minute(p.until_ms).into(),

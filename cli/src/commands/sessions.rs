@@ -31,7 +31,7 @@ pub(super) async fn list(
     table(ctx, &found.sessions)?;
     let shown = found.sessions.len() as u64;
     if shown < found.total {
-        ctx.out.line(&format!(
+        ctx.say(&format!(
             "{shown} of {} shown; --limit 0 shows all",
             found.total
         ))?;
@@ -46,9 +46,11 @@ pub(super) fn table(ctx: &Context, sessions: &[SessionInfo]) -> Result<(), Failu
     for s in sessions {
         table.row([
             s.client.as_str().into(),
-            s.frontend.as_str().into(),
+            ctx.names.service(&s.frontend).into(),
             port(s).into(),
-            format!("{}/{}", s.backend, s.server).into(),
+            ctx.names
+                .server(&format!("{}/{}", s.backend, s.server))
+                .into(),
             s.server_address.as_str().into(),
             match s.forward.as_str() {
                 // The kernel does not record when a socket was opened.
@@ -120,10 +122,10 @@ pub(super) fn assignments(
         return ctx.out.json(found).map(|()| exit);
     }
     if !found.active_node.is_empty() {
-        ctx.out.line(&format!("{client} goes to {}, the active server, like every client of this failover-only cluster", found.active_node))?;
+        ctx.say(&format!("{client} goes to {}, the active server, like every client of this failover-only cluster", found.active_node))?;
     }
     for choice in &found.direct {
-        ctx.out.line(&describe_choice(choice))?;
+        ctx.say(&describe_choice(choice))?;
     }
     for p in &found.pins {
         let now = if p.usable {
@@ -136,7 +138,7 @@ pub(super) fn assignments(
             "" => format!("automatically, {}", ago(p.since_ms, clock::unix_ms())),
             by => format!("by {by}, {}", ago(p.since_ms, clock::unix_ms())),
         };
-        ctx.out.line(&format!(
+        ctx.say(&format!(
             "backend {}: pinned to {} ({now}) as {}, {who}; sticky sessions do not apply",
             p.backend, p.server, p.clients
         ))?;
@@ -166,7 +168,7 @@ pub(super) fn assignments(
         table.row([
             b.client.as_str().into(),
             b.table.as_str().into(),
-            b.server.as_str().into(),
+            ctx.names.server(&b.server).into(),
             b.address.as_str().into(),
             ago(b.bound_at_ms, now_ms).into(),
             span(b.expires_in_ms).into(),

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use ha_admin_client::cautions;
+use ha_admin_client::{cautions, states};
 use ha_core::base::units::{count, millis, span};
 use ha_proto::control::{
     ApplicationStatus, ServerStatus, SetStateReply, SetStateRequest, StatusReply,
@@ -95,7 +95,7 @@ async fn warn_if_endless(ctx: &mut Context, servers: &[String]) {
 /// Says that a draining target is not safe to stop while sticky clients can return to it.
 fn report_sticky_clients(ctx: &Context, target: &str, clients: u64) -> Result<Exit, Failure> {
     if clients != 0 && !ctx.out.is_json() {
-        ctx.out.line(&format!(
+        ctx.say(&format!(
             "{} can still connect to {target}; before you stop it, run `ha-cli drain {target} --sticky move --wait`",
             count(clients, "sticky client")
         ))?;
@@ -122,7 +122,8 @@ pub(super) async fn set(
     };
     match ctx.cluster.set_state(change.clone()).await {
         Err(failure) if failure.confirm && confirm::is_interactive(ctx) => {
-            confirm::require(ctx, false, &format!("{}. Continue?", failure.message)).await?;
+            let question = format!("{}. Continue?", ctx.names.in_text(&failure.message));
+            confirm::require(ctx, false, &question).await?;
             let change = SetStateRequest {
                 yes: true,
                 ..change
@@ -166,6 +167,7 @@ pub(super) async fn follow(
     deadline_ms: u64,
 ) -> Result<End, Failure> {
     let mut progress = Progress::new(&ctx.out);
+    let names = ctx.names.clone();
     let mut explained = BTreeSet::new();
     let look = |status: &_, now_ms: u64| match drain.observe(status, now_ms) {
         Observation::Ended(end) => Some(end),
@@ -196,7 +198,7 @@ pub(super) async fn follow(
                 true => count(left, "session"),
                 false => format!("{} sessions", open_sessions(left, true)),
             };
-            let line = format!("draining {target}: {sessions} left{on}");
+            let line = names.in_text(&format!("draining {target}: {sessions} left{on}"));
             let until = match deadline_ms.saturating_sub(now_ms) {
                 _ if left == 0 && is_known => String::new(),
                 0 => String::new(),
@@ -220,14 +222,14 @@ fn conclude(ctx: &Context, target: &str, end: End, took_ms: u64) -> Result<Exit,
     match end {
         End::Drained | End::Moved if ctx.out.is_json() => Ok(Exit::Done),
         End::Moved => {
-            ctx.out.line(&format!(
+            ctx.say(&format!(
                 "{target} is drained after {}; the virtual IP has moved",
                 span(took_ms)
             ))?;
             Ok(Exit::Done)
         }
         End::Drained => {
-            ctx.out.line(&format!(
+            ctx.say(&format!(
                 "{target} is drained after {}; no sessions were interrupted",
                 span(took_ms)
             ))?;
@@ -324,7 +326,16 @@ async fn set_and_wait(
             limit = limit.saturating_add(Duration::from_millis(reply.warmup_ms));
         }
         let mut progress = Progress::new(&ctx.out);
+        let names = ctx.names.clone();
+        let is_for_person = ctx.is_for_person();
         let look = |status: &StatusReply, _: u64| {
+            let state_of = |server: &ServerStatus| {
+                if is_for_person {
+                    states::of_awaited(status, server)
+                } else {
+                    server.status.clone()
+                }
+            };
             let concerned = status
                 .servers
                 .iter()
@@ -332,9 +343,9 @@ async fn set_and_wait(
             let mut missing: Vec<String> = concerned
                 .filter(|s| !reached(s))
                 .map(|s| match (s.direct_problem(), s.uncounted()) {
-                    (Some(problem), _) => format!("{} ({}; {problem})", s.path(), s.status),
-                    (_, Some(why)) => format!("{} ({}; no count: {why})", s.path(), s.status),
-                    _ => format!("{} ({})", s.path(), s.status),
+                    (Some(problem), _) => format!("{} ({}; {problem})", s.path(), state_of(s)),
+                    (_, Some(why)) => format!("{} ({}; no count: {why})", s.path(), state_of(s)),
+                    _ => format!("{} ({})", s.path(), state_of(s)),
                 })
                 .collect();
             let is_awaited = |a: &&ApplicationStatus| match state {
@@ -346,7 +357,7 @@ async fn set_and_wait(
             if missing.is_empty() {
                 return Some(());
             }
-            let line = format!("waiting: {} {not_yet}", missing.join(", "));
+            let line = names.in_text(&format!("waiting: {} {not_yet}", missing.join(", ")));
             progress.show(&line, &line);
             None
         };
@@ -411,7 +422,7 @@ async fn accepted(
     } else {
         format!(" ({servers})")
     };
-    ctx.out.line(&format!("{target} is {word}{servers}"))?;
+    ctx.say(&format!("{target} is {word}{servers}"))?;
     Ok(Exit::Done)
 }
 

@@ -70,7 +70,7 @@ fn the_answer_on_the_terminal_counts() {
 }
 
 /// Opens a pseudo-terminal and returns the user's end and the program's end.
-fn terminal() -> (std::fs::File, std::fs::File) {
+pub fn terminal() -> (std::fs::File, std::fs::File) {
     use std::os::fd::FromRawFd;
     let (mut ours, mut theirs) = (0, 0);
     let none = std::ptr::null_mut();

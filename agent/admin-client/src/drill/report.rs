@@ -1,6 +1,7 @@
 //! The result of a drill, and its wording.
 
 use super::evaluate::{StepReport, Verdict};
+use ha_core::base::units::measured;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -72,7 +73,7 @@ impl Report {
 
     pub fn longest_downtime(&self) -> String {
         let longest = self.steps.iter().filter_map(|step| step.downtime_ms).max();
-        longest.map_or_else(|| "-".to_owned(), |ms| format!("{ms} ms"))
+        longest.map_or_else(|| "-".to_owned(), measured)
     }
 
     /// Why steps failed or were skipped, what was not observed, and whether connections survived.
@@ -149,9 +150,11 @@ impl StepReport {
         let detail = match (self.reasons.first(), &self.new_owner, self.downtime_ms) {
             (Some(reason), ..) => format!(": {reason}"),
             (None, Some(owner), Some(ms)) if *owner == self.node => {
-                format!(": {owner} took the VIP back, downtime {ms} ms")
+                format!(": {owner} took the VIP back, downtime {}", measured(ms))
             }
-            (None, Some(owner), Some(ms)) => format!(": {owner} took over, downtime {ms} ms"),
+            (None, Some(owner), Some(ms)) => {
+                format!(": {owner} took over, downtime {}", measured(ms))
+            }
             _ => String::new(),
         };
         format!(
@@ -167,7 +170,7 @@ impl StepReport {
         let doubles = self.double_answers.as_ref();
         [
             self.new_owner.clone(),
-            self.downtime_ms.map(|ms| format!("{ms} ms")),
+            self.downtime_ms.map(measured),
             doubles.map(|all| if all.is_empty() { "none" } else { "YES" }.to_owned()),
             self.ports_summary.clone(),
             self.transfer_summary.clone(),

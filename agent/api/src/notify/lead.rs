@@ -6,7 +6,7 @@
 use ha_admin_client::drill::{Outcome, StoredReport, Verdict};
 use ha_core::base::text::abbreviated;
 use ha_core::base::time::Timestamp;
-use ha_core::base::units::{count, millis, span};
+use ha_core::base::units::{count, measured, millis, span};
 use ha_core::control::availability::CRITICAL_AFTER;
 use ha_core::control::notify::{Briefing, News, OpenProblem};
 use ha_core::control::problem::Card;
@@ -228,7 +228,7 @@ fn quorum_restored(
         .filter(|ms| *ms >= millis(CRITICAL_AFTER))?;
     let title = format!(
         "The cluster had no quorum (downtime {}). {owner} now serves the virtual IP",
-        span(downtime_ms)
+        measured(downtime_ms)
     );
     Some(Statement {
         label: Label::Resolved,
@@ -263,7 +263,7 @@ fn failover(
         } else {
             ""
         };
-        title += &format!(" (downtime {}{wait})", span(millis(gap.length)));
+        title += &format!(" (downtime {}{wait})", measured(millis(gap.length)));
     }
     let cause = match cause {
         Some(cause) => format!("Cause: {cause}"),
@@ -305,7 +305,7 @@ fn drill(stored: Option<&StoredReport>) -> Statement {
     let mut title = format!("The failover drill {result}");
     let steps = report.iter().flat_map(|report| &report.steps);
     if let Some(longest) = steps.clone().filter_map(|step| step.downtime_ms).max() {
-        title += &format!(" (longest downtime {})", span(longest));
+        title += &format!(" (longest downtime {})", measured(longest));
     }
     let mut parts = vec![title.clone()];
     parts.extend(stored.map(|s| format!("{} ran it. Steps: {}", s.by, s.report.tally())));
@@ -515,7 +515,7 @@ mod tests {
         }];
         let statement = quorum_restored("n1", Timestamp(40_100), &outages).unwrap();
         assert_eq!(statement.label, Label::Resolved);
-        assert!(statement.headline.contains("(downtime 39s)"));
+        assert!(statement.headline.contains("(downtime 39.0 s)"));
         assert!(quorum_restored("n1", Timestamp(60_000), &outages).is_none());
         outages[0].periods.push(pb::OutagePeriod {
             is_ongoing: true,

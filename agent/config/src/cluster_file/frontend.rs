@@ -33,7 +33,7 @@ const NAMES_MAX: usize = 16;
 pub struct RawFrontend {
     /// Unique name.
     pub name: Spanned<String>,
-    /// Name of the service for people, up to 63 characters. Commands and metrics use `name`.
+    /// Name of the service for people, up to 63 characters. JSON and metrics use `name`.
     pub display_name: Option<Spanned<String>>,
     /// Name of a virtual IP, or a list.
     pub virtual_ip: Spanned<RawNames>,

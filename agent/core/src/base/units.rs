@@ -95,6 +95,15 @@ pub fn span(ms: u64) -> String {
     }
 }
 
+/// A measured time, such as a downtime: `310 ms`, `2.1 s`, `3m 12s`.
+pub fn measured(ms: u64) -> String {
+    let tenths = ms.saturating_add(50) / 100;
+    match ms {
+        1_000..60_000 => format!("{}.{} s", tenths / 10, tenths % 10),
+        _ => span(ms),
+    }
+}
+
 fn two(large: u64, unit: &str, small: u64, smaller: &str) -> String {
     match small {
         0 => format!("{large}{unit}"),
@@ -235,6 +244,12 @@ mod tests {
         ] {
             assert_eq!(span(ms), text);
         }
+    }
+
+    #[test]
+    fn a_measured_time_has_tenths_of_a_second() {
+        let shown = [310, 2_100, 34_078, 192_000].map(measured);
+        assert_eq!(shown, ["310 ms", "2.1 s", "34.1 s", "3m 12s"]);
     }
 
     #[test]

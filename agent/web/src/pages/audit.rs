@@ -3,6 +3,7 @@
 use crate::request::PageRequest;
 use crate::response::{self, HttpResponse};
 use crate::view::audit::{self as view, Entry};
+use ha_admin_client::names::Names;
 use ha_core::state::events::label::search_text;
 use ha_proto::control::AuditRequest;
 use http::StatusCode;
@@ -21,8 +22,18 @@ pub async fn show(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
         ));
     }
     let grep = request.form.get("grep");
+    // The log is this node's own, and must stay readable without the status.
+    let names = Names::of(&super::change::status(request).await.unwrap_or_default());
     let mut tail = Tail {
         grep: search_text(grep),
+        identifier: [&names.servers, &names.backends, &names.services]
+            .into_iter()
+            .find_map(|catalogue| {
+                catalogue
+                    .identifier(grep)
+                    .ok()
+                    .filter(|found| *found != grep)
+            }),
         before: request.form.get("before").parse().ok(),
         ..Tail::default()
     };
@@ -40,6 +51,7 @@ pub async fn show(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
     let page = view::audit(
         frame,
         request.host.node(),
+        &names,
         grep,
         &tail.entries(),
         tail.has_older,
@@ -51,6 +63,8 @@ pub async fn show(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
 #[derive(Default)]
 struct Tail<'a> {
     grep: &'a str,
+    /// What the log has in place of `grep`, if that is a display name.
+    identifier: Option<&'a str>,
     /// Selects the entries with a lower number.
     before: Option<u64>,
     partial: String,
@@ -70,7 +84,8 @@ impl Tail<'_> {
             }
             let line = std::mem::take(&mut self.partial);
             let is_in_range = number(&line).is_some_and(|n| self.before.is_none_or(|end| n < end));
-            if is_in_range && line.contains(self.grep) {
+            let is_named = self.identifier.is_some_and(|text| line.contains(text));
+            if is_in_range && (is_named || line.contains(self.grep)) {
                 self.lines.push_front(line);
                 self.has_older |= self.lines.len() > PAGE_SIZE;
                 self.lines.truncate(PAGE_SIZE);

@@ -7,6 +7,7 @@ use crate::request::PageRequest;
 use crate::response::{self, HttpResponse, status_of};
 use crate::view::fields::{FieldError, Fields};
 use crate::view::{self, Confirmation, Frame};
+use ha_admin_client::names::Names;
 use ha_core::base::text::printable;
 use ha_proto::control::{StatusReply, StatusRequest};
 use ha_proto::{CONFIRM, FORCE, HINT, Machine};
@@ -52,13 +53,14 @@ pub async fn execute(request: &PageRequest<'_>) -> Result<HttpResponse, Status> 
         }
         _ => None,
     };
+    let message = Names::of(&status).in_text(error.message());
     let mut errors = Vec::new();
     if error.code() == Code::InvalidArgument && !action.text_field().is_empty() {
         errors.push(FieldError::new(action.text_field(), error.message()));
     } else if hint == Some(FORCE) {
-        confirmation.refused = guard_refusal(error.message(), confirmation.overrule.is_some());
+        confirmation.refused = guard_refusal(&message, confirmation.overrule.is_some());
     } else {
-        error.message().clone_into(&mut confirmation.refused);
+        confirmation.refused = message;
     }
     confirmation.fields = action.fields(
         &status,

@@ -1,8 +1,12 @@
-//! The audit log page. It does not reword the entries, so that they match other copies of the log.
+//! The audit log page. A reworded entry keeps its stored text, which other copies of the log have.
 
+use super::message::with_original;
 use super::{Frame, page, prose};
 use crate::form::encoded;
+use ha_admin_client::names::Names;
+use ha_admin_client::vip_moves;
 use ha_core::base::text::printable;
+use ha_core::state::events::EventKind;
 use ha_core::state::events::label::label;
 use maud::{Markup, html};
 use serde::Deserialize;
@@ -17,9 +21,21 @@ pub struct Entry {
     text: String,
 }
 
+impl Entry {
+    fn in_plain_words(&self, names: &Names) -> String {
+        // The log stores a condition as a note with a tag, such as `[was crit]`.
+        let note = EventKind::Note {
+            kind: self.kind.clone(),
+            text: self.text.clone(),
+        };
+        names.in_text(&vip_moves::event(&note.to_string()))
+    }
+}
+
 pub fn audit(
     frame: Frame<'_>,
     node: &str,
+    names: &Names,
     grep: &str,
     entries: &[Entry],
     has_older: bool,
@@ -38,7 +54,7 @@ pub fn audit(
                     td data-label="Time" { span.when { (prose(&entry.at)) } }
                     td data-label="User" { (printable(&entry.by)) }
                     td data-label="Type" { (label(&entry.kind)) }
-                    td.wide data-label="Entry" { (prose(&entry.text)) }
+                    td.wide data-label="Entry" { (with_original(&entry.in_plain_words(names), "Stored text", &entry.text)) }
                 } } }
             }
         }
@@ -47,4 +63,31 @@ pub fn audit(
         }
     };
     page(frame, main)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_entry_is_shown_without_its_tag() {
+        let entry = Entry {
+            n: 1,
+            at: String::new(),
+            kind: "node-up".into(),
+            by: String::new(),
+            text: "[was warning n2] n2 is reachable again".into(),
+        };
+        let page = audit(
+            Frame::default(),
+            "n1",
+            &Names::default(),
+            "",
+            &[entry],
+            false,
+        )
+        .0;
+        assert!(page.contains(">n2 is reachable again<details"), "{page}");
+        assert!(page.contains("</summary>[was warning n2]"), "{page}");
+    }
 }

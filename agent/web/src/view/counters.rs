@@ -1,9 +1,9 @@
 //! The plain tables of the Statistics page: one for the services, and one for each backend.
 
+use super::grouped;
 use super::scene::{Scene, server_url};
 use super::states::{of_service, server_badge};
 use super::table::Filter;
-use super::{grouped, identifier};
 use ha_core::base::units::bytes;
 use ha_proto::control::{FrontendStatus, ServerStatus};
 use ha_proto::open_sessions;
@@ -60,7 +60,7 @@ pub(super) fn counters(scene: &Scene<'_>, filter: &Filter) -> Markup {
         @for members in backends {
             @let backend = members[0].backend.as_str();
             section {
-                h2 { (status.backend_name(backend)) (identifier(status.backend_name(backend), backend)) }
+                h2 title=(backend) { (status.backend_name(backend)) }
                 (table("Server", OF_SERVER, members.iter().map(|s| server(scene, s))))
             }
         }
@@ -102,7 +102,7 @@ fn service(scene: &Scene<'_>, f: &FrontendStatus) -> Markup {
     let name = status.service_name(&f.name);
     let row = html! {
         tr id=(id) {
-            th scope="row" { (name) (identifier(name, &f.name)) }
+            th scope="row" title=(f.name) { (name) }
             td data-label="State" { (of_service(status, f)) }
             (cells(scene, OF_SERVICE, values))
         }
@@ -122,7 +122,7 @@ fn server(scene: &Scene<'_>, s: &ServerStatus) -> Markup {
     let name = status.server_name(s);
     let row = html! {
         tr id=(id) {
-            th scope="row" { a href=(server_url(s)) { (name) } (identifier(name, &s.server)) }
+            th scope="row" { a href=(server_url(s)) title=(id) { (name) } }
             td data-label="State" { (server_badge(status, s)) }
             (cells(scene, OF_SERVER, values))
         }

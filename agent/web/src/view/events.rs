@@ -1,14 +1,17 @@
 //! The Events page and the event lists on other pages.
 
+use super::message::with_original;
 use super::states::{State, Tone};
 use super::{Frame, age, page, prose, time};
 use crate::form::{Form, encoded};
 use ha_core::base::text::printable;
 use ha_core::base::units::utc;
 use ha_core::model::Severity;
+use ha_core::state::events::EVENTS_MAX;
 use ha_core::state::events::label::label;
 use ha_proto::control::EventRecord;
 use maud::{Markup, html};
+use std::ops::Range;
 
 /// The time ranges of the search form, with their labels.
 const SINCE: [(&str, &str); 5] = [
@@ -29,6 +32,22 @@ const LEVELS: [(Severity, &str); 4] = [
 
 /// The number of events on the page. The export has all.
 const SHOWN_MAX: usize = 300;
+
+/// The cause of an incident can precede it, and the recovery is logged after it.
+const INCIDENT_MARGIN_MS: u64 = 60_000;
+
+/// The URL of an incident's events.
+pub(super) fn events_around(start_ms: u64, end_ms: u64) -> String {
+    let start = start_ms.saturating_sub(INCIDENT_MARGIN_MS);
+    let end = end_ms.saturating_add(INCIDENT_MARGIN_MS);
+    format!("/events?since={start}..{end}")
+}
+
+/// Reads the time range in such a URL. `None` for the other values of `since`, which have no end.
+pub fn incident_range(since: &str) -> Option<Range<u64>> {
+    let (start, end) = since.split_once("..")?;
+    Some(start.parse().ok()?..end.parse().ok()?)
+}
 
 /// Reads the severity of an event or of the search form. An unknown word means the lowest.
 pub fn event_severity(word: &str) -> Severity {
@@ -55,6 +74,7 @@ pub fn events(
 ) -> Markup {
     let (grep, since) = (query.get("grep"), query.get("since"));
     let least = event_severity(query.get("severity"));
+    let incident = incident_range(since);
     let shown = &found[..found.len().min(SHOWN_MAX)];
     page(
         frame,
@@ -76,12 +96,17 @@ pub fn events(
                     }
                 } }
                 label { "Time range" select #since name="since" {
+                    @if incident.is_some() { option value=(since) selected { "Around the incident" } }
                     @for (value, words) in SINCE {
                         option value=(value) selected[value == since] { (words) }
                     }
                 } }
                 button { "Search" }
             }
+            @if let Some(range) = &incident { p.quiet {
+                "The list covers " (time(range.start)) " to " (time(range.end)) "."
+                @if found.is_empty() { " The cluster keeps only its latest " (EVENTS_MAX) " events." }
+            } }
             (list(shown, now_ms))
             @if found.len() > shown.len() { p.quiet { "Older events are not shown. Narrow the search, or export all " (found.len()) "." } }
         },
@@ -114,9 +139,9 @@ pub fn event_row(event: &EventRecord, now_ms: u64) -> Markup {
             span.when { (time(event.at_ms)) }
             span.level { (badge(event)) }
             span.kind title=(printable(&event.kind)) { (label(&event.kind)) }
-            span.what {
+            div.what {
                 @if event.headline.is_empty() { (prose(&event.text)) } @else {
-                    (printable(&event.headline)) span.line.quiet { (prose(&event.text)) }
+                    (with_original(&event.headline, "Technical details", &event.text))
                 }
                 @if !event.by.is_empty() { span.line.quiet { "User: " (printable(&event.by)) } }
             }

@@ -31,6 +31,14 @@ pub fn prose(message: &str) -> Markup {
     }
 }
 
+/// Renders a message in plain words. Its `original` is folded away, if it differs.
+pub fn with_original(plain: &str, label: &str, original: &str) -> Markup {
+    html! {
+        (prose(plain))
+        @if plain != original { details.quiet { summary { (label) } (prose(original)) } }
+    }
+}
+
 /// The URL and the name of what replaces a command. Every role may open these pages.
 fn page_for(command: &str) -> Option<(String, &'static str)> {
     let words = Vec::from_iter(command.strip_prefix("ha-cli ")?.split(' '));

@@ -8,8 +8,9 @@ use super::services::facts;
 use super::states::{Tone, of_node, of_server};
 use super::{age, application, prose, time};
 use crate::form::encoded;
-use crate::snapshot::{Snapshot, without_epoch};
-use ha_core::base::units::{count, span};
+use crate::snapshot::Snapshot;
+use ha_admin_client::vip_moves;
+use ha_core::base::units::{count, measured, span};
 use ha_core::state::trust::Access;
 use ha_proto::control::{Failover, NodeStatus};
 use maud::{Markup, html};
@@ -103,7 +104,7 @@ fn moves(snapshot: &Snapshot) -> Markup {
                 @for (event, end) in snapshot.moves.iter().zip(ends) {
                     li id={ "move-" (event.seq) } {
                         span.when { (time(event.at_ms)) }
-                        span.what { (prose(&without_epoch(&event.text))) }
+                        span.what { (prose(&vip_moves::event(&event.text))) }
                         span.quiet {
                             @if let Some(end) = end { "for " (span(snapshot.held_ms(event.at_ms, end))) }
                             @else if status.cut_off.is_empty() && !status.holder.is_empty() { "for " (age(event.at_ms, snapshot.now_ms)) }
@@ -122,7 +123,7 @@ fn moves(snapshot: &Snapshot) -> Markup {
 
 fn timeline(f: &Failover) -> Markup {
     let gap = match f.gap_ms {
-        Some(ms) => format!("Downtime {ms} ms"),
+        Some(ms) => format!("Downtime {}", measured(ms)),
         None if f.told => "Downtime not measured".to_owned(),
         None => "Failover report pending".to_owned(),
     };

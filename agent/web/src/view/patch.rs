@@ -3,6 +3,7 @@
 use super::states::{countdown, server_badge};
 use super::{Frame, may_change, page, prose, time};
 use crate::form::encoded;
+use ha_admin_client::states::of_machine;
 use ha_core::base::text::printable;
 use ha_core::base::units::count;
 use ha_proto::AdminMode;
@@ -43,7 +44,7 @@ pub fn progress(frame: Frame<'_>, machine: &Machine<'_>, status: &StatusReply) -
     };
     let main = html! {
         section #progress .ask {
-            h1 { (machine.describe()) }
+            h1 { (of_machine(status, machine)) }
             @match (phase, deadline) {
                 (MachinePhase::Draining, Some(at)) if machine.application().is_some() => p { "If another node can take over, the virtual IP moves by " (time(at)) ". You can leave this page." }
                 (MachinePhase::Draining, Some(at)) => p { "The remaining sessions are closed at " (time(at)) ". You can leave this page." }
@@ -57,7 +58,8 @@ pub fn progress(frame: Frame<'_>, machine: &Machine<'_>, status: &StatusReply) -
             @if phase != MachinePhase::Unknown {
                 ul { @for server in &machine.servers {
                     li {
-                        strong { (status.backend_name(&server.backend)) } " " span.identifier { (server.server) }
+                        strong { (status.backend_name(&server.backend)) }
+                        @if status.server_name(server) != machine.name { " " span.identifier { (server.server) } }
                         " " (server_badge(status, server)) " "
                         @if let Some(left) = countdown(server) { (left) ", " }
                         @if server.uncounted().is_some() { "connections unknown" } @else { (count(server.sessions, "open session")) }

@@ -4,6 +4,7 @@ use super::fields::{Fields, hidden};
 use super::scene::server_link;
 use super::{Frame, grouped, may_change, page, prose, time};
 use crate::form::encoded;
+use ha_admin_client::names::Names;
 use ha_core::base::units::span;
 use ha_proto::control::{Rebalancing, Spread, StatusReply};
 use maud::{Markup, html};
@@ -47,32 +48,26 @@ pub fn plan(frame: Frame<'_>, status: &StatusReply, fields: Fields<'_>) -> Marku
 }
 
 fn table(status: &StatusReply, spread: &Spread) -> Markup {
-    let names = spread
-        .backends
-        .iter()
-        .map(|b| status.backend_name(b).to_owned());
-    let named = Spread {
-        backends: names.collect(),
-        ..spread.clone()
-    };
+    let names = Names::of(status);
+    let named = names.in_spread(spread);
     // The other summaries begin with a name, which keeps its case.
     let summary = match spread.is_running() {
         true => super::edit::sentence(&named.summary()),
         false => named.summary(),
     };
     html! {
-        p { strong { (prose(&summary)) } }
+        p { strong { (prose(&names.in_text(&summary))) } }
         div.scroll { table.plain.stack {
             thead { tr { th scope="col" { "Server" } th scope="col" { "Devices" } th scope="col" { "Target" } } }
             tbody { @for server in &spread.servers { tr {
-                th scope="row" { (server_link(status, &server.server)) span.line.quiet { (server.note()) } }
+                th scope="row" { (server_link(status, &server.server)) span.line.quiet { (names.in_text(&server.note())) } }
                 td data-label="Devices" { (grouped(server.clients)) }
                 td data-label="Target" { (grouped(server.target)) }
             } } }
         } }
         @if let Some(latest) = &spread.rebalancing {
             @if spread.is_running() { (remaining(status, latest)) } @else {
-                p { "The last rebalancing, from " (time(latest.since_ms)) ", " (latest.end) "." }
+                p { "The last rebalancing, from " (time(latest.since_ms)) ", " (names.in_text(&latest.end)) "." }
             }
         }
     }

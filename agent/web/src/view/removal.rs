@@ -2,10 +2,10 @@
 
 use super::edit::sentence;
 use super::fields::hidden;
-use super::redundancy::Fallback;
 use super::scene::change_url;
 use super::{Frame, page, prose};
 use crate::form::encoded;
+use ha_admin_client::redundancy::Fallback;
 use ha_core::base::units::count;
 use ha_proto::control::{ServerStatus, StatusReply};
 use maud::{Markup, html};

@@ -3,6 +3,7 @@
 use super::prose;
 use crate::form::encoded;
 use crate::snapshot::Snapshot;
+use ha_admin_client::names::server_title;
 use ha_core::state::trust::Access;
 use ha_proto::AdminMode;
 use ha_proto::Machine;
@@ -89,13 +90,14 @@ pub fn server_link(status: &StatusReply, path: &str) -> Markup {
         .servers
         .iter()
         .find(|s| s.backend == backend && s.server == server);
-    let name = found
-        .map(|s| status.server_name(s))
-        .filter(|name| *name != server)
-        .unwrap_or(path);
-    html! {
-        span { a href={ "/servers/" (encoded(backend)) "/" (encoded(server)) } { (name) } (super::identifier(name, path)) }
+    let url = format!("/servers/{}/{}", encoded(backend), encoded(server));
+    let machine = found.map_or(server, |s| status.server_name(s));
+    let backend_name = status.backend_name(backend);
+    if backend_name != backend {
+        return html! { a href=(url) title=(path) { (server_title(backend_name, machine)) } };
     }
+    let name = if machine == server { path } else { machine };
+    html! { span { a href=(url) { (name) } (super::identifier(name, path)) } }
 }
 
 pub fn change_url(action: &str, target: &str) -> String {
@@ -114,20 +116,25 @@ pub fn node_buttons(node: &NodeStatus, class: &str) -> Markup {
 /// A server that is out alone returns alone.
 pub fn server_buttons(status: &StatusReply, server: &ServerStatus, class: &str) -> Markup {
     let path = server.path();
-    // `admin` also follows tracked servers and agent checks, which Return cannot change.
-    let is_out = server.admin() != AdminMode::Ready && server.admin_since_ms > 0;
     let is_whole = is_machine_out(status, server);
     html! {
         @if is_whole { (button("Return", "return", &path, class)) }
-        @else if is_out { (button("Return", "ready", &path, class)) }
+        @else if is_out_alone(status, server) { (button("Return", "ready", &path, class)) }
         @if !is_whole || (server.admin() == AdminMode::Drain && server.deadline_ms == 0) {
             (button("Patch", "patch", &path, class))
         }
     }
 }
 
+/// Whether a user took out this server, and not its whole machine.
+pub fn is_out_alone(status: &StatusReply, server: &ServerStatus) -> bool {
+    // `admin` also follows tracked servers and agent checks, which Return cannot change.
+    let is_out = server.admin() != AdminMode::Ready && server.admin_since_ms > 0;
+    is_out && !is_machine_out(status, server)
+}
+
 /// Whether the server returns with its machine.
-pub fn is_machine_out(status: &StatusReply, server: &ServerStatus) -> bool {
+fn is_machine_out(status: &StatusReply, server: &ServerStatus) -> bool {
     let path = server.path();
     match status.nodes.iter().find(|n| n.name == server.node) {
         Some(node) => node.admin() != AdminMode::Ready,
@@ -139,7 +146,7 @@ pub fn is_machine_out(status: &StatusReply, server: &ServerStatus) -> bool {
     }
 }
 
-fn button(label: &str, action: &str, target: &str, class: &str) -> Markup {
+pub fn button(label: &str, action: &str, target: &str, class: &str) -> Markup {
     html! {
         a class={ "button " (class) } href=(change_url(action, target)) aria-label={ (label) " " (target) } { (label) }
     }

@@ -1,14 +1,14 @@
 //! The first page: whether clients are served, the machines, and a card for each service.
 
+use super::grouped;
 use super::machines::{address, machines};
-use super::redundancy::serving_nodes;
-use super::scene::{Scene, node_link};
-use super::servers::{row, share_up};
+use super::scene::Scene;
+use super::servers::share_up;
 use super::states::{backends, of_service, of_virtual_ips};
 use super::verdict::verdict;
-use super::{age, application, grouped, identifier};
 use crate::form::encoded;
 use crate::snapshot::Snapshot;
+use ha_admin_client::redundancy::FaultTolerance;
 use ha_core::base::units::count;
 use ha_core::state::trust::Access;
 use ha_proto::control::{Endurance, FrontendStatus, StatusReply, VirtualIpStatus};
@@ -16,24 +16,19 @@ use ha_proto::open_sessions;
 use maud::{Markup, html};
 use std::collections::BTreeSet;
 
-/// The number of a backend's servers on a card. A longer list begins with those that are not up.
-const SERVERS_MAX: usize = 20;
-/// The number of backends without a spare that the fault tolerance names.
-const WEAK_BACKENDS_MAX: usize = 3;
-
 pub fn services(scene: &Scene<'_>) -> Markup {
     let status = &scene.snapshot.status;
     let is_floating = |vip: &&VirtualIpStatus| !status.frontends.iter().any(|f| uses(f, vip));
     let heading = html! {
         div #services-head.head {
             h2 { "Services" }
-            @if scene.allows(Access::Admin) { a.button.go href="/edit/service" { "Add service" } }
+            @if scene.allows(Access::Admin) { a.button href="/edit/service" { "Add service" } }
         }
     };
     html! {
         (scene.part("verdict", verdict(status, scene.snapshot.now_ms, scene.allows(Access::Admin))))
         (super::checklist::single_node(scene))
-        (scene.part("machines", machines(status)))
+        (machines(scene))
         (scene.part("facts", facts(scene.snapshot)))
         section #services {
             (scene.part("services-head", heading))
@@ -76,7 +71,7 @@ fn service(scene: &Scene<'_>, frontend: &FrontendStatus) -> Markup {
     let vips = status.virtual_ips.iter().filter(|vip| uses(frontend, vip));
     let content = html! {
         header {
-            h3 { (status.service_name(name)) (identifier(status.service_name(name), name)) } (of_service(status, frontend))
+            h3 title=(name) { (status.service_name(name)) } (of_service(status, frontend))
             @if frontend.is_direct() { span.tag { "direct mode" } }
             @if scene.allows(Access::Admin) {
                 a.button.small href={ "/edit/service?name=" (encoded(name)) } aria-label={ "Edit service " (status.service_name(name)) } { "Edit service" }
@@ -98,10 +93,8 @@ pub(super) fn floating_ip(scene: &Scene<'_>, vip: &VirtualIpStatus) -> Markup {
         dl.endpoint {
             div { dt { "Address" } dd { (address(vip)) } }
             @if !vip.local_ports.is_empty() { div { dt { "Ports" } dd { (vip.local_ports.replace(',', ", ")) } } }
-            @if !vip.holder.is_empty() { div { dt { "Answered by" } dd { (node_link(&vip.holder)) } } }
         }
         (super::strip::of_floating_ip(scene.snapshot, &vip.name))
-        @if scene.snapshot.status.failover_only { (application::servers(scene)) }
     };
     card(scene, &format!("vip-{}", vip.name), content)
 }
@@ -116,18 +109,10 @@ fn other_backend(scene: &Scene<'_>, name: &str) -> Markup {
 
 fn backend(scene: &Scene<'_>, name: &str) -> Markup {
     let status = &scene.snapshot.status;
-    let mut servers: Vec<_> = status
-        .servers
-        .iter()
-        .filter(|s| s.backend == name)
-        .collect();
-    let is_long = servers.len() > SERVERS_MAX;
-    if is_long {
-        servers.sort_by_key(|s| s.is_up());
-    }
+    let servers = status.servers.iter().filter(|s| s.backend == name);
     html! {
         div.backend {
-            h4 title=(name) { (status.backend_name(name)) @if !status.is_stale() { span.quiet { " · " (share_up(servers.iter().copied())) } } }
+            h4 title=(name) { (status.backend_name(name)) @if !status.is_stale() { span.quiet { " · " @if servers.clone().next().is_some() { (share_up(servers)) } @else { "no servers yet" } } } }
             @if scene.allows(Access::Operator) { p {
                 @if status.spreads.iter().any(|s| (s.can_improve() || s.is_running()) && s.backends.iter().any(|b| b == name)) {
                     a href=(super::rebalance::url(name)) { "Rebalance" }
@@ -138,37 +123,20 @@ fn backend(scene: &Scene<'_>, name: &str) -> Markup {
                 }
             } }
         }
-        ul.servers {
-            @for server in servers.iter().take(SERVERS_MAX) { (row(scene, server, status.server_name(server))) }
-            @if servers.is_empty() { li.quiet { "No servers yet." } }
-            @if is_long { li { a href={ "/statistics?scope=" (encoded(name)) } { "All " (servers.len()) " servers" } } }
-        }
     }
 }
 
 /// How many nodes can fail before the virtual IP or a service's last server is lost.
 fn fault_tolerance(status: &StatusReply, vip: &Endurance) -> Markup {
-    let services = serving_nodes(status);
-    let spares = services
-        .values()
-        .map(|nodes| nodes.len().saturating_sub(1) as u64);
-    let failures = spares.fold(u64::from(vip.deaths), u64::min);
-    let weak: Vec<_> = services
-        .iter()
-        .filter(|(_, nodes)| nodes.len() < 2)
-        .collect();
+    let tolerance = FaultTolerance::of(status, vip);
     html! {
-        @if failures > 0 {
-            strong { (count(failures, "node")) } span.line { "can fail without an outage" }
+        @if tolerance.nodes > 0 {
+            strong { (count(tolerance.nodes, "node")) } span.line { "can fail without an outage" }
         } @else {
             strong.warning { "None" }
             @if !vip.critical.is_empty() { span.line { "losing " (vip.critical.join(" or ")) " causes an outage" } }
         }
-        @for (name, nodes) in weak.iter().take(WEAK_BACKENDS_MAX) { span.line {
-            @if let Some(node) = nodes.first() { "only " (node) " has a usable server of " (status.backend_name(name)) }
-            @else { (status.backend_name(name)) " has no usable server" }
-        } }
-        @if weak.len() > WEAK_BACKENDS_MAX { span.line { "and " (weak.len() - WEAK_BACKENDS_MAX) " more" } }
+        @for weakness in &tolerance.weaknesses { span.line { (weakness) } }
         @if vip.one_disk { span.line { "changes are stored on one disk only" } }
     }
 }
@@ -178,15 +146,6 @@ pub(super) fn facts(snapshot: &Snapshot) -> Markup {
     let unknown = html! { strong.quiet { "Unknown" } };
     html! {
         dl #facts.facts {
-            div { dt { "VIP owner" } dd {
-                @if !s.knows_owner() {
-                    (unknown)
-                    @if !snapshot.last_owner.is_empty() { span.line { "last known: " (snapshot.last_owner) } }
-                } @else if s.holder.is_empty() { strong.bad[!s.virtual_ips.is_empty()] { "None" } } @else {
-                    strong { (node_link(&s.holder)) }
-                    @if s.holder_since_ms > 0 { span.line { "for " (age(s.holder_since_ms, snapshot.now_ms)) } }
-                }
-            } }
             div { dt { "Fault tolerance" } dd { @match &s.endures {
                 Some(e) => (fault_tolerance(s, e)),
                 None => (unknown)

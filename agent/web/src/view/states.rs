@@ -1,35 +1,13 @@
-//! The states of services, servers and nodes in plain words.
+//! The badges of services, servers and nodes, and the reasons for a server's state.
 
 use crate::snapshot::Snapshot;
+use ha_admin_client::states::{self, Label, last_known};
 use ha_core::base::units::span;
-use ha_core::control::availability::port_of_subject;
-use ha_core::control::conditions::ConditionKind;
 use ha_core::model::check::HealthReason;
 use ha_proto::control::{FrontendStatus, NodeStatus, ServerStatus, StatusReply};
-use ha_proto::{AdminMode, NodeState, ServerDetail, ServerMode, ServerState};
 use maud::{Markup, Render, html};
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Tone {
-    Good,
-    /// Out of service on purpose.
-    Planned,
-    Warning,
-    Bad,
-    Unknown,
-}
-
-impl Tone {
-    pub const fn class(self) -> &'static str {
-        match self {
-            Tone::Good => "good",
-            Tone::Planned => "planned",
-            Tone::Warning => "warning",
-            Tone::Bad => "bad",
-            Tone::Unknown => "unknown",
-        }
-    }
-}
+pub use ha_admin_client::states::{Tone, backends, countdown, has_condition, is_node_lost};
 
 /// A state, which renders as a badge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,137 +21,27 @@ impl Render for State {
     }
 }
 
-/// The backends behind a frontend: its own, or the members of its group.
-pub fn backends<'a>(status: &'a StatusReply, frontend: &'a FrontendStatus) -> Vec<&'a str> {
-    match status.groups.iter().find(|g| g.name == frontend.backend) {
-        Some(group) => group.members.iter().map(|m| m.backend.as_str()).collect(),
-        None => vec![&frontend.backend],
+impl From<Label> for State {
+    fn from(Label(tone, words): Label) -> State {
+        State(tone, words)
     }
-}
-
-pub fn has_condition(status: &StatusReply, kind: &str) -> bool {
-    status.conditions.iter().any(|c| c.kind == kind)
 }
 
 pub fn of_virtual_ips(status: &StatusReply) -> State {
-    if !status.knows_owner() {
-        UNKNOWN
-    } else if status.holder.is_empty() || has_condition(status, "vip-down") {
-        State(Tone::Bad, "Down")
-    } else if has_condition(status, "vip-unreachable") {
-        // The fault may concern only one address or port.
-        State(Tone::Warning, "May be unreachable")
-    } else {
-        State(Tone::Good, "Available")
-    }
+    states::of_virtual_ips(status).into()
 }
 
 pub fn of_service(status: &StatusReply, frontend: &FrontendStatus) -> State {
-    let backends = backends(status, frontend);
-    let refuses = status.conditions.iter().any(|c| {
-        c.kind == "backend-down" && c.severity == "crit" && backends == [c.subject.as_str()]
-    });
-    let group = status.groups.iter().find(|g| g.name == frontend.backend);
-    let refuses = refuses || group.is_some_and(|g| g.members.iter().all(|m| m.status == "DOWN"));
-    let dead_ports = status
-        .conditions
-        .iter()
-        .filter(|c| c.kind == ConditionKind::PortDown.word());
-    let has_dead_port = dead_ports
-        .filter_map(|c| port_of_subject(&c.subject))
-        .any(|(name, _)| name == frontend.name);
-    match frontend.status.as_str() {
-        _ if status.is_stale() => UNKNOWN,
-        "STOP" | "NO SERVER" => State(Tone::Bad, "Down"),
-        _ if refuses => State(Tone::Bad, "Refuses new clients"),
-        _ if has_dead_port => State(Tone::Bad, "A port is down"),
-        "FULL" => State(Tone::Warning, "At its connection limit"),
-        _ => of_virtual_ips(status),
-    }
+    states::of_service(status, frontend).into()
 }
 
 pub fn of_node(status: &StatusReply, node: &NodeStatus) -> State {
-    use NodeState::*;
-    match (node.state(), node.admin()) {
-        (Unreachable, AdminMode::Maintenance) => State(Tone::Planned, "Offline for maintenance"),
-        (Unreachable, _) => State(Tone::Bad, "Unreachable"),
-        (Fenced | Reverted, _) => State(Tone::Bad, "Must rejoin"),
-        (Detached, _) => State(Tone::Bad, "Detached"),
-        (_, AdminMode::Maintenance) => State(Tone::Planned, "Maintenance"),
-        (_, AdminMode::Drain) => State(Tone::Planned, "Draining"),
-        (Leader | Follower | Learner | Reachable, _) => State(Tone::Good, "Online"),
-        _ if node.name == status.answered_by => State(Tone::Good, "Online"),
-        _ => UNKNOWN,
-    }
-}
-
-/// Translates HAProxy's status, such as `DOWN 1/2` or `MAINT (via a/b)`, into a state and a remark.
-fn translate(status: &str) -> (State, String) {
-    use ServerDetail::{Changing, NotJoined, Unresolved, Via, Warmup};
-    use ServerMode::*;
-    use Tone::{Bad, Good, Planned, Warning};
-    let ServerState { mode, detail, .. } = ServerState::parse(status);
-    let (state, remark) = match (mode, detail) {
-        (Up, Changing(..)) => (
-            State(Warning, "Failing"),
-            "failed a check, but still gets clients",
-        ),
-        (Up | Drain, Warmup) => (
-            State(Warning, "Warming up"),
-            "already has clients, because no other server was usable",
-        ),
-        (Up, _) => (State(Good, "Up"), ""),
-        (Down, Changing(..)) => (State(Warning, "Recovering"), "passes its check again"),
-        (Down, Warmup) => (
-            State(Planned, "Warming up"),
-            "passes its check, and gets clients after the warm-up",
-        ),
-        (Down, NotJoined) => (State(Bad, "Down"), "its node has not joined the cluster"),
-        (Down, _) => (State(Bad, "Down"), ""),
-        (Drain, _) => (State(Planned, "Draining"), "gets no new clients"),
-        (Maintenance, Unresolved) => (State(Bad, "No address"), "its DNS name does not resolve"),
-        (Maintenance, _) => (State(Planned, "Maintenance"), ""),
-        (Unchecked, _) => (State(Good, "Not checked"), ""),
-        (Unknown, _) => (UNKNOWN, status),
-    };
-    if let Via(tracked) = detail {
-        return (state, format!("follows the state of {tracked}"));
-    }
-    (state, remark.to_owned())
-}
-
-pub fn is_node_lost(status: &StatusReply, server: &ServerStatus) -> bool {
-    let mut nodes = status.nodes.iter();
-    nodes.any(|n| n.name == server.node && n.state() == NodeState::Unreachable)
-}
-
-/// A server's last known state, and a remark.
-fn last_known(status: &StatusReply, server: &ServerStatus) -> (State, String) {
-    match server.is_passive() && server.admin() == AdminMode::Ready && !is_node_lost(status, server)
-    {
-        // Only a current check tells a passive application from a stopped one.
-        true if server.state().is_stale => (State(Tone::Planned, "Not active"), String::new()),
-        true => (
-            State(Tone::Planned, "Passive"),
-            "another server is active".to_owned(),
-        ),
-        false => translate(&server.status),
-    }
+    states::of_node(status, node).into()
 }
 
 /// The state of [`of_server`], without the reasons.
 pub fn server_badge(status: &StatusReply, server: &ServerStatus) -> State {
-    match server.state().is_stale {
-        true => UNKNOWN,
-        false => last_known(status, server).0,
-    }
-}
-
-/// Says how long a warm-up still lasts. Its last second is left out, because the leader repeats it
-/// until the server's agent reports the end.
-pub fn countdown(server: &ServerStatus) -> Option<String> {
-    let is_running = server.state().detail == ServerDetail::Warmup && server.warmup_left_ms > 1000;
-    is_running.then(|| format!("{} left", span(server.warmup_left_ms)))
+    states::of_server(status, server).into()
 }
 
 /// A server's state, and the reasons for it.
@@ -207,7 +75,7 @@ pub fn of_server(snapshot: &Snapshot, server: &ServerStatus) -> (State, String) 
         reasons.push(format!("slow start at {} % of its weight", server.throttle));
     }
     reasons.retain(|reason| !reason.is_empty());
-    (state, reasons.join("; "))
+    (state.into(), reasons.join("; "))
 }
 
 /// A survivor stores no failures and an older leader reports none, but both have statistics.

@@ -19,7 +19,7 @@
   const advice = isPatching
     ? ['When the node is empty, reboot it with Cut power and then Power on. Then press Return, which waits for the node.']
     : ['Cut the power of the VIP owner, or stop a spooler. Then try Patch, Return and Rebalance ',
-      link('/#services', 'in the list of servers'), '. This site stops printing if two servers are off.'];
+      link('/#machines', 'on the Services page'), '. This site stops printing if two servers are off.'];
   // The panel begins closed on the other pages, where it would cover buttons and results.
   const open = location.pathname === '/' || isPatching || !document.querySelector('main');
   const panel = make('details', { id: 'demo', open },
@@ -59,7 +59,7 @@
       sum('is_waiting') ? make('span', { className: 'waiting' }, ` Printers that are trying again: ${sum('is_waiting')}.`) : '');
     const last = state.failover;
     if (!last) return;
-    const downtime = last.gap_ms === null ? '' : `, with a measured downtime of ${last.gap_ms} ms`;
+    const downtime = last.gap_ms === null ? '' : `, with a measured downtime of ${(last.gap_ms / 1000).toFixed(1)} s`;
     const what = last.from === last.to ? `${last.to} resumed the service` : `from ${last.from} to ${last.to}`;
     show(failover, link('/nodes#moves', 'Last failover'), `: ${what}${downtime}.`);
   };

@@ -36,8 +36,10 @@ fn the_owner_loses_power(browser: &Browser) {
     browser.follow("#demo a[href^='/nodes']");
     // No other node may take over before the lease of 1.6 s has ended.
     let summary = browser.text("#moves summary").expect("a report");
-    let downtime = summary.split(' ').find_map(|word| word.parse::<u32>().ok());
-    assert!(downtime.is_some_and(|ms| ms > 1000), "{summary}");
+    let downtime = summary
+        .strip_prefix("Downtime ")
+        .and_then(|rest| rest.split_once(" s")?.0.parse::<f64>().ok());
+    assert!(downtime.is_some_and(|seconds| seconds > 1.0), "{summary}");
     browser.follow("nav a[href='/']");
     press(browser, "node-1", "power-on");
     browser.wait_for("#top-status", "Healthy");

@@ -43,7 +43,7 @@ pub(super) fn plan() -> Plan {
 /// Ends on the first page. Without `HA_FULL`, the other pages are inspected in only one state.
 fn inspect_all(ui: &WebUi, state: &str) {
     for (name, path, words) in [
-        ("statistics", "/statistics", "primary-node-2"),
+        ("statistics", "/statistics", "terminal-servers"),
         ("haproxy-view", "/statistics?view=haproxy", "LbTot"),
         ("nodes", "/nodes", "VIP owner history"),
         ("availability", "/availability", "Availability in"),
@@ -98,7 +98,7 @@ fn the_menu_and_the_filters_work_on_a_phone(ui: &WebUi) {
     ui.look_as(1440, 1200, "light");
 }
 
-/// A card changes between the press and the release of one of its links.
+/// The table changes between the press and the release of one of its links.
 fn an_update_does_not_swallow_a_click(ui: &WebUi, cluster: &Cluster) {
     let mouse = |kind: &str| {
         let at = ui.run(&format!(
@@ -117,7 +117,7 @@ fn an_update_does_not_swallow_a_click(ui: &WebUi, cluster: &Cluster) {
     cluster
         .cli(&["drain", below, "--reason", HOSTILE])
         .expect("a drain");
-    ui.wait_for("#service-auth", "Draining");
+    ui.wait_for("#machine-node-3", "Draining");
     assert!(!ui.has("#hostile"));
     mouse("mouseReleased");
     ui.wait_for("h1", "primary-node-2");
@@ -152,14 +152,12 @@ fn the_pages_follow_the_cluster_into_an_outage() {
     an_update_does_not_swallow_a_click(&ui, &cluster);
 
     ui.visit("/");
-    ui.run(&format!(
-        "document.querySelector(\"{ROW} .button\").focus()"
-    ));
+    ui.run(&format!("document.querySelector(\"{ROW} a\").focus()"));
     cluster.kill_server(2);
     let cause = "tcp 5022: connection refused or host unreachable";
     ui.wait_for(ROW, cause);
     ui.wait_for("#verdict[data-health=warning]", "not answering");
-    assert!(ui.has(&format!("{ROW} .button:focus")));
+    assert!(ui.has(&format!("{ROW} a:focus")));
     let check = cluster.cli_at(owner, &["status", "--check"], SOON);
     assert!(
         check.code == Some(1) && check.text().contains(cause),

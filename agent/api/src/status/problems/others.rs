@@ -79,6 +79,7 @@ impl Grouping<'_> {
     }
 
     fn timing_change(&self) -> Card {
+        let is_suspended = self.facts.config.planned_timing.is_some();
         let next_step = match &self.status.timing_change {
             Some(left) if !left.unconfirmed.is_empty() => format!(
                 "If this lasts, check the agent and its disk on {}, or remove a lost node.",
@@ -88,9 +89,15 @@ impl Grouping<'_> {
                 "Restart ha-agent on {}, one node at a time and the VIP owner last.",
                 left.to_restart.join(", ")
             ),
+            None if is_suspended => "Finish it in the web UI, under Settings > Timing.".to_owned(),
             _ => String::new(),
         };
-        words("The timing change is incomplete.", "", next_step)
+        let effect = if is_suspended {
+            "Until it is complete, a loss of quorum stops all services."
+        } else {
+            ""
+        };
+        words("The timing change is incomplete.", effect, next_step)
     }
 
     fn unreachable_vip(&self, severity: Severity) -> Card {
@@ -230,11 +237,7 @@ impl Grouping<'_> {
                 "A node may still serve without quorum.",
                 "",
             ),
-            MaintenanceLock => words(
-                "A maintenance task is running.",
-                "",
-                "Let it finish before you take a node out.",
-            ),
+            MaintenanceLock => return self.maintenance_task(symptom),
             RedundancyLost => {
                 let next_step = match (severity, self.status.nodes.len()) {
                     (Severity::Notice, _) => {
@@ -267,6 +270,20 @@ impl Grouping<'_> {
             _ => String::new(),
         };
         card
+    }
+
+    fn maintenance_task(&self, symptom: &Symptom) -> Card {
+        let next_step = "Let it finish before you take a node out.";
+        // A hook holds the lock for as long as it is a node's turn.
+        if let Some(turn) = self.facts.hooks.values().find(|turn| turn.ended.is_none()) {
+            let node = self.facts.node_name(turn.node);
+            let what = format!("The application's list of servers is being updated on {node}.");
+            return words(what, "", next_step);
+        }
+        Card {
+            cause: symptom.text.clone(),
+            ..words("A maintenance task is running.", "", next_step)
+        }
     }
 
     fn uneven(&self, symptom: &Symptom) -> Card {

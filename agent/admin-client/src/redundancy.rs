@@ -1,11 +1,49 @@
 //! What the loss of servers means for clients. This is only advice: the agent's guards decide.
 
-use super::states::{backends, is_node_lost};
-use ha_proto::control::{ServerStatus, StatusReply};
+use crate::states::{backends, is_node_lost};
+use ha_proto::control::{Endurance, ServerStatus, StatusReply};
 use ha_proto::{AdminMode, Machine, ServerDetail};
 use std::collections::{BTreeMap, BTreeSet};
 
+/// The number of backends without a spare that the fault tolerance names.
+const WEAK_BACKENDS_MAX: usize = 3;
+
+/// The fault tolerance that users read. JSON and the metrics have that of the VIP alone.
+#[derive(Debug)]
+pub struct FaultTolerance {
+    /// How many nodes can fail before the virtual IP or a service's last server is lost.
+    pub nodes: u64,
+    /// A clause for each backend that has no spare server.
+    pub weaknesses: Vec<String>,
+}
+
+impl FaultTolerance {
+    pub fn of(status: &StatusReply, vip: &Endurance) -> FaultTolerance {
+        let services = serving_nodes(status);
+        let spares = services
+            .values()
+            .map(|nodes| nodes.len().saturating_sub(1) as u64);
+        let mut weaknesses = Vec::new();
+        for (backend, nodes) in services.iter().filter(|(_, nodes)| nodes.len() < 2) {
+            let name = status.backend_name(backend);
+            weaknesses.push(match nodes.first() {
+                Some(node) => format!("only {node} has a usable server of {name}"),
+                None => format!("{name} has no usable server"),
+            });
+        }
+        if weaknesses.len() > WEAK_BACKENDS_MAX {
+            let others = weaknesses.split_off(WEAK_BACKENDS_MAX);
+            weaknesses.push(format!("and {} more", others.len()));
+        }
+        FaultTolerance {
+            nodes: spares.fold(u64::from(vip.deaths), u64::min),
+            weaknesses,
+        }
+    }
+}
+
 /// Where a backend's new clients go without some of its servers.
+#[derive(Debug)]
 pub enum Fallback<'a> {
     /// Its other usable servers, or else those of its groups.
     Servers(Vec<&'a ServerStatus>),
@@ -61,7 +99,7 @@ fn is_spare(status: &StatusReply, server: &ServerStatus) -> bool {
 
 /// The nodes with a usable or spare server, for the backend or group of each service. It omits one
 /// that has no servers yet, or such a server on a machine that is no node.
-pub(super) fn serving_nodes(status: &StatusReply) -> BTreeMap<&str, BTreeSet<&str>> {
+fn serving_nodes(status: &StatusReply) -> BTreeMap<&str, BTreeSet<&str>> {
     let mut node_of = BTreeMap::new();
     for node in &status.nodes {
         if let Some(machine) = Machine::find(status, &node.name) {

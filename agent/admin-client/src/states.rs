@@ -1,0 +1,183 @@
+//! The states of services, servers and nodes in plain words.
+
+use crate::names::Names;
+use ha_core::base::units::span;
+use ha_core::control::availability::port_of_subject;
+use ha_core::control::conditions::ConditionKind;
+use ha_proto::control::{FrontendStatus, NodeStatus, ServerStatus, StatusReply};
+use ha_proto::{AdminMode, Machine, NodeState, ServerDetail, ServerMode, ServerState};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Tone {
+    Good,
+    /// Out of service on purpose.
+    Planned,
+    Warning,
+    Bad,
+    Unknown,
+}
+
+impl Tone {
+    pub const fn class(self) -> &'static str {
+        match self {
+            Tone::Good => "good",
+            Tone::Planned => "planned",
+            Tone::Warning => "warning",
+            Tone::Bad => "bad",
+            Tone::Unknown => "unknown",
+        }
+    }
+}
+
+/// A state as users read it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Label(pub Tone, pub &'static str);
+
+const UNKNOWN: Label = Label(Tone::Unknown, "Unknown");
+
+/// The backends behind a frontend: its own, or the members of its group.
+pub fn backends<'a>(status: &'a StatusReply, frontend: &'a FrontendStatus) -> Vec<&'a str> {
+    match status.groups.iter().find(|g| g.name == frontend.backend) {
+        Some(group) => group.members.iter().map(|m| m.backend.as_str()).collect(),
+        None => vec![&frontend.backend],
+    }
+}
+
+pub fn has_condition(status: &StatusReply, kind: &str) -> bool {
+    status.conditions.iter().any(|c| c.kind == kind)
+}
+
+pub fn of_virtual_ips(status: &StatusReply) -> Label {
+    if !status.knows_owner() {
+        UNKNOWN
+    } else if status.holder.is_empty() || has_condition(status, "vip-down") {
+        Label(Tone::Bad, "Down")
+    } else if has_condition(status, "vip-unreachable") {
+        // The fault may concern only one address or port.
+        Label(Tone::Warning, "May be unreachable")
+    } else {
+        Label(Tone::Good, "Available")
+    }
+}
+
+pub fn of_service(status: &StatusReply, frontend: &FrontendStatus) -> Label {
+    let backends = backends(status, frontend);
+    let refuses = status.conditions.iter().any(|c| {
+        c.kind == "backend-down" && c.severity == "crit" && backends == [c.subject.as_str()]
+    });
+    let group = status.groups.iter().find(|g| g.name == frontend.backend);
+    let refuses = refuses || group.is_some_and(|g| g.members.iter().all(|m| m.status == "DOWN"));
+    let dead_ports = status
+        .conditions
+        .iter()
+        .filter(|c| c.kind == ConditionKind::PortDown.word());
+    let has_dead_port = dead_ports
+        .filter_map(|c| port_of_subject(&c.subject))
+        .any(|(name, _)| name == frontend.name);
+    match frontend.status.as_str() {
+        _ if status.is_stale() => UNKNOWN,
+        "STOP" | "NO SERVER" => Label(Tone::Bad, "Down"),
+        _ if refuses => Label(Tone::Bad, "Refuses new clients"),
+        _ if has_dead_port => Label(Tone::Bad, "A port is down"),
+        "FULL" => Label(Tone::Warning, "At its connection limit"),
+        _ => of_virtual_ips(status),
+    }
+}
+
+pub fn of_node(status: &StatusReply, node: &NodeStatus) -> Label {
+    use NodeState::*;
+    match (node.state(), node.admin()) {
+        (Unreachable, AdminMode::Maintenance) => Label(Tone::Planned, "Offline for maintenance"),
+        (Unreachable, _) => Label(Tone::Bad, "Unreachable"),
+        (Fenced | Reverted, _) => Label(Tone::Bad, "Must rejoin"),
+        (Detached, _) => Label(Tone::Bad, "Detached"),
+        (_, AdminMode::Maintenance) => Label(Tone::Planned, "Maintenance"),
+        (_, AdminMode::Drain) => Label(Tone::Planned, "Draining"),
+        (Leader | Follower | Learner | Reachable, _) => Label(Tone::Good, "Online"),
+        _ if node.name == status.answered_by => Label(Tone::Good, "Online"),
+        _ => UNKNOWN,
+    }
+}
+
+/// Translates HAProxy's status, such as `DOWN 1/2` or `MAINT (via a/b)`, into a state and a remark.
+fn translate(status: &str) -> (Label, String) {
+    use ServerDetail::{Changing, NotJoined, Unresolved, Via, Warmup};
+    use ServerMode::*;
+    use Tone::{Bad, Good, Planned, Warning};
+    let ServerState { mode, detail, .. } = ServerState::parse(status);
+    let (state, remark) = match (mode, detail) {
+        (Up, Changing(..)) => (
+            Label(Warning, "Failing"),
+            "failed a check, but still gets clients",
+        ),
+        (Up | Drain, Warmup) => (
+            Label(Warning, "Warming up"),
+            "already has clients, because no other server was usable",
+        ),
+        (Up, _) => (Label(Good, "Up"), ""),
+        (Down, Changing(..)) => (Label(Warning, "Recovering"), "passes its check again"),
+        (Down, Warmup) => (
+            Label(Planned, "Warming up"),
+            "passes its check, and gets clients after the warm-up",
+        ),
+        (Down, NotJoined) => (Label(Bad, "Down"), "its node has not joined the cluster"),
+        (Down, _) => (Label(Bad, "Down"), ""),
+        (Drain, _) => (Label(Planned, "Draining"), "gets no new clients"),
+        (Maintenance, Unresolved) => (Label(Bad, "No address"), "its DNS name does not resolve"),
+        (Maintenance, _) => (Label(Planned, "Maintenance"), ""),
+        (Unchecked, _) => (Label(Good, "Not checked"), ""),
+        (Unknown, _) => (UNKNOWN, status),
+    };
+    if let Via(tracked) = detail {
+        return (state, format!("follows the state of {tracked}"));
+    }
+    (state, remark.to_owned())
+}
+
+pub fn is_node_lost(status: &StatusReply, server: &ServerStatus) -> bool {
+    let mut nodes = status.nodes.iter();
+    nodes.any(|n| n.name == server.node && n.state() == NodeState::Unreachable)
+}
+
+/// A server's last known state, and a remark.
+pub fn last_known(status: &StatusReply, server: &ServerStatus) -> (Label, String) {
+    match server.is_passive() && server.admin() == AdminMode::Ready && !is_node_lost(status, server)
+    {
+        // Only a current check tells a passive application from a stopped one.
+        true if server.state().is_stale => (Label(Tone::Planned, "Not active"), String::new()),
+        true => (
+            Label(Tone::Planned, "Passive"),
+            "another server is active".to_owned(),
+        ),
+        false => translate(&server.status),
+    }
+}
+
+pub fn of_server(status: &StatusReply, server: &ServerStatus) -> Label {
+    match server.state().is_stale {
+        true => UNKNOWN,
+        false => last_known(status, server).0,
+    }
+}
+
+/// Says how long a warm-up still lasts. Its last second is left out, because the leader repeats it
+/// until the server's agent reports the end.
+pub fn countdown(server: &ServerStatus) -> Option<String> {
+    let is_running = server.state().detail == ServerDetail::Warmup && server.warmup_left_ms > 1000;
+    is_running.then(|| format!("{} left", span(server.warmup_left_ms)))
+}
+
+/// The progress of a patch: `node-1 is waiting for Phoenix on node-1 (warming up)`.
+pub fn of_machine(status: &StatusReply, machine: &Machine<'_>) -> String {
+    let sentence = machine.describe_with(|server| of_awaited(status, server));
+    Names::of(status).in_text(&sentence)
+}
+
+/// The state of a server that a command waits for, as a part of a sentence.
+pub fn of_awaited(status: &StatusReply, server: &ServerStatus) -> String {
+    // A returning server starts as `UP 1/3`, without having failed a check.
+    if server.is_up() && server.state().is_changing() {
+        return "being checked".to_owned();
+    }
+    of_server(status, server).1.to_lowercase()
+}

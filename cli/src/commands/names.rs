@@ -1,0 +1,162 @@
+//! Lets commands accept the names that they show.
+//!
+//! A terminal shows display names. A pipe, a file and JSON keep the identifiers, on which scripts
+//! rely. Agents know only identifiers, so a name is replaced before the command runs.
+
+use ha_admin_client::names::{Ambiguous, Catalogue, Names, is_server_title};
+use ha_proto::control::StatusReply;
+
+use super::{Context, choose_from};
+use crate::args::edit::{CheckCommand, PortCommand, ServerCommand, ServiceEdit};
+use crate::args::{Command, ExplainCommand, ServiceCommand};
+use crate::exit::{Exit, Failure};
+
+/// What an argument names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    /// A server, or anything else that has no display name, such as a node.
+    Server,
+    Service,
+    /// A backend, which `/SERVER` or `/*` may follow, or a server.
+    Backend,
+    VirtualIp,
+    ServiceOrVirtualIp,
+}
+
+/// Replaces a name in the command by its identifier, and loads the names for its output.
+pub(super) async fn prepare(ctx: &mut Context, command: &mut Command) -> Result<(), Failure> {
+    let lists_servers = matches!(
+        command,
+        Command::Whereis(_)
+            | Command::ClearSticky { .. }
+            | Command::Failovers
+            | Command::Explain(_)
+            | Command::Rebalance(_)
+    );
+    let argument = argument(command);
+    let shows_names = ctx.is_for_person() && (lists_servers || argument.is_some());
+    let argument = argument.filter(|(kind, text)| match kind {
+        Kind::Server => is_server_title(text),
+        _ => !text.is_empty(),
+    });
+    if !shows_names && argument.is_none() {
+        return Ok(());
+    }
+    let status = match ctx.cluster.status().await {
+        Ok(status) => status,
+        Err(failure)
+            if argument
+                .as_ref()
+                .is_some_and(|(_, text)| text.contains(' ')) =>
+        {
+            return Err(failure);
+        }
+        // With identifiers, the command may still work, and otherwise reports its own failure.
+        Err(_) => return Ok(()),
+    };
+    let names = Names::of(&status);
+    if let Some((kind, text)) = argument {
+        *text = resolve(&status, &names, kind, text)?;
+    }
+    if shows_names {
+        ctx.names = names;
+    }
+    Ok(())
+}
+
+fn argument(command: &mut Command) -> Option<(Kind, &mut String)> {
+    use Kind::*;
+    Some(match command {
+        Command::Patch(args) => (Server, &mut args.target),
+        Command::Return(args) => (Server, &mut args.target),
+        Command::Drain(args) => (Server, &mut args.target),
+        Command::Ready(args) => (Server, &mut args.target),
+        Command::Maintenance(args) => (Server, &mut args.state.target),
+        Command::Override(args) => (Server, &mut args.target),
+        Command::Weight { target, .. } => (Server, target),
+        Command::Activate { server }
+        | Command::Pin { server, .. }
+        | Command::Sessions { server, .. } => (Server, server),
+        Command::History(args) => (Backend, &mut args.server),
+        Command::Unpin { backend, .. } => (Backend, backend),
+        Command::Rebalance(args) => (Backend, args.backend.as_mut()?),
+        Command::Check(CheckCommand::Set { target, .. } | CheckCommand::Remove { target, .. }) => {
+            (Backend, target)
+        }
+        Command::Server(ServerCommand::Add(args) | ServerCommand::Set(args)) => {
+            (Backend, &mut args.server)
+        }
+        Command::Server(ServerCommand::Remove { server, .. }) => (Backend, server),
+        Command::Service(ServiceCommand::Edit(edit)) => match edit {
+            ServiceEdit::Add { service, .. } => (VirtualIp, service.virtual_ip.as_mut()?),
+            ServiceEdit::Set { name, .. } => (Service, name),
+            ServiceEdit::Remove(args) => (Service, &mut args.name),
+        },
+        Command::Port(PortCommand::Add(args) | PortCommand::Remove(args)) => {
+            (Service, &mut args.service)
+        }
+        Command::Endpoints { frontend, .. } => (Service, frontend),
+        Command::Outages(args) => (ServiceOrVirtualIp, args.service.as_mut()?),
+        Command::Explain(ExplainCommand::Vip { name }) => (VirtualIp, name),
+        _ => return None,
+    })
+}
+
+fn resolve(status: &StatusReply, names: &Names, kind: Kind, text: &str) -> Result<String, Failure> {
+    match kind {
+        Kind::Server => server(names, text),
+        Kind::Service => identifier(&names.services, text),
+        Kind::VirtualIp => identifier(&names.virtual_ips, text),
+        Kind::ServiceOrVirtualIp => identifier(&reported_services(status), text),
+        Kind::Backend => {
+            // A display name can itself contain a slash, or read like the title of a server.
+            let whole = identifier(&names.backends, text)?;
+            let is_path = status.servers.iter().any(|server| server.path() == text);
+            match text.rsplit_once('/') {
+                _ if is_path => Ok(text.to_owned()),
+                _ if whole != text => Ok(whole),
+                Some((backend, rest)) if !rest.contains(' ') => {
+                    Ok(format!("{}/{rest}", identifier(&names.backends, backend)?))
+                }
+                _ => server(names, text),
+            }
+        }
+    }
+}
+
+/// The availability report has the frontends, and the virtual IPs that no frontend uses.
+fn reported_services(status: &StatusReply) -> Catalogue {
+    let mut all = Catalogue::default();
+    for frontend in &status.frontends {
+        all.add(&frontend.name, status.service_name(&frontend.name));
+    }
+    for vip in &status.virtual_ips {
+        let mut used = status
+            .frontends
+            .iter()
+            .flat_map(|f| f.virtual_ip.split(','));
+        if !used.any(|name| name == vip.name) {
+            all.add(&vip.name, status.virtual_ip_name(&vip.name));
+        }
+    }
+    all
+}
+
+fn server(names: &Names, text: &str) -> Result<String, Failure> {
+    let path = identifier(&names.servers, text)?;
+    if is_server_title(&path) {
+        let failure = Failure::new(Exit::NotFound, format!("unknown server \"{text}\""));
+        return Err(failure.remedy("write its name exactly as `ha-cli status` shows it"));
+    }
+    Ok(path)
+}
+
+fn identifier(catalogue: &Catalogue, text: &str) -> Result<String, Failure> {
+    match catalogue.identifier(text) {
+        Ok(identifier) => Ok(identifier.to_owned()),
+        Err(Ambiguous(identifiers)) => {
+            let failure = Failure::usage(format!("the name \"{text}\" is ambiguous"));
+            Err(failure.remedy(choose_from(&identifiers)))
+        }
+    }
+}
