@@ -1,12 +1,15 @@
 //! The monthly availability report, which is computed from the reply to `Outages`.
 
 mod csv;
+mod incidents;
 #[cfg(test)]
 mod tests;
 
+pub use incidents::Incident;
+
 use ha_config::month::{Month, zone_name};
 use ha_config::time_text::TimeZone;
-use ha_core::base::units::span;
+use ha_core::base::units::measured;
 use ha_proto::control::{OutagePeriod, OutagesReply, OutagesRequest, ServiceOutages, StatusReply};
 use serde::Serialize;
 
@@ -134,25 +137,10 @@ impl ServiceReport {
             // The rest of the period belongs to the next month.
             period.is_ongoing &= period.end_ms < month_end_ms;
         }
-        let total = |kind| -> u64 {
-            let periods = history.periods.iter();
-            periods
-                .filter(|p| PeriodKind::of(p) == kind)
-                .map(length_ms)
-                .sum()
-        };
+        let total = |kind| total_ms(&history, |other| other == kind);
         let planned_ms = total(PeriodKind::Planned);
         let downtime_ms = planned_ms + total(PeriodKind::Failover) + total(PeriodKind::Outage);
         let unknown_ms = total(PeriodKind::Unknown);
-        let recorded_ms =
-            (history.until_ms - history.since_ms).saturating_sub(total(PeriodKind::Removed));
-        let percent = |lost_ms: u64| {
-            let available_ms = recorded_ms.saturating_sub(lost_ms);
-            let thousandths = available_ms
-                .saturating_mul(100_000)
-                .checked_div(recorded_ms);
-            thousandths.map_or(100.0, |n| n as f64 / 1000.0)
-        };
         let count = outages(&history).count() as u64;
         let name = if !history.last_name.is_empty() {
             history.last_name.as_str()
@@ -163,11 +151,14 @@ impl ServiceReport {
         };
         ServiceReport {
             name: name.to_owned(),
-            availability_percent: percent(downtime_ms + unknown_ms),
+            availability_percent: availability_percent(&history),
             downtime_ms,
             unknown_ms,
             planned_ms,
-            availability_without_planned_percent: percent(downtime_ms - planned_ms + unknown_ms),
+            availability_without_planned_percent: percent(
+                &history,
+                downtime_ms - planned_ms + unknown_ms,
+            ),
             outages: count,
             history,
         }
@@ -180,7 +171,7 @@ impl ServiceReport {
             if ms == 0 {
                 "none".to_owned()
             } else {
-                length(ms)
+                measured(ms)
             }
         };
         [
@@ -194,12 +185,45 @@ impl ServiceReport {
     }
 }
 
+/// See [`ServiceReport::availability_percent`].
+pub fn availability_percent(history: &ServiceOutages) -> f64 {
+    percent(
+        history,
+        total_ms(history, |kind| kind != PeriodKind::Removed),
+    )
+}
+
+/// The share of the recorded time that remains without `lost_ms`.
+fn percent(history: &ServiceOutages, lost_ms: u64) -> f64 {
+    let removed_ms = total_ms(history, |kind| kind == PeriodKind::Removed);
+    let recorded_ms = history
+        .until_ms
+        .saturating_sub(history.since_ms + removed_ms);
+    let available_ms = recorded_ms.saturating_sub(lost_ms);
+    let thousandths = available_ms
+        .saturating_mul(100_000)
+        .checked_div(recorded_ms);
+    thousandths.map_or(100.0, |n| n as f64 / 1000.0)
+}
+
+fn total_ms(history: &ServiceOutages, counts: impl Fn(PeriodKind) -> bool) -> u64 {
+    let periods = history.periods.iter();
+    periods
+        .filter(|p| counts(PeriodKind::of(p)))
+        .map(length_ms)
+        .sum()
+}
+
 /// Groups the periods of downtime that follow each other without a pause, oldest first.
 pub fn outages(history: &ServiceOutages) -> impl DoubleEndedIterator<Item = &[OutagePeriod]> {
-    let runs = history
+    runs(history).filter(|run| is_downtime(&run[0]))
+}
+
+/// The outages, and each other period by itself.
+fn runs(history: &ServiceOutages) -> impl DoubleEndedIterator<Item = &[OutagePeriod]> {
+    history
         .periods
-        .chunk_by(|a, b| a.end_ms == b.start_ms && is_downtime(a) == is_downtime(b));
-    runs.filter(|run| is_downtime(&run[0]))
+        .chunk_by(|a, b| a.end_ms == b.start_ms && is_downtime(a) && is_downtime(b))
 }
 
 fn is_downtime(period: &OutagePeriod) -> bool {
@@ -211,14 +235,6 @@ fn is_downtime(period: &OutagePeriod) -> bool {
 
 pub fn length_ms(period: &OutagePeriod) -> u64 {
     period.end_ms.saturating_sub(period.start_ms)
-}
-
-/// Formats a duration. Short ones have a decimal, because most failovers take about a second.
-pub fn length(ms: u64) -> String {
-    match ms {
-        1000..10_000 => format!("{:.1}s", ms as f64 / 1000.0),
-        _ => span(ms),
-    }
 }
 
 /// The ways in which a period is shown, from the least to the most prominent.

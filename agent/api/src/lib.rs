@@ -27,6 +27,7 @@ pub mod grpc;
 pub mod journal;
 mod member_client;
 pub mod membership;
+mod name_list;
 pub mod node_checks;
 mod notify;
 mod observations;

@@ -2,6 +2,7 @@
 //!
 //! Sampling never waits for the delivery, which can hang on a disk or on the leader.
 
+mod failures;
 mod reply;
 mod saved;
 

@@ -1,9 +1,10 @@
-//! The calendar months and local times of reports.
+//! The calendar months, days and local times of reports.
 
 use jiff::Timestamp;
 use jiff::civil::{Date, Time};
 use jiff::tz::TimeZone;
 use std::fmt;
+use std::iter::successors;
 use std::ops::Range;
 use std::str::FromStr;
 
@@ -22,12 +23,14 @@ impl Month {
 
     /// The month in Unix milliseconds. Neither bound is 0, which means no limit in a request.
     pub fn bounds(self, zone: &TimeZone) -> Range<u64> {
-        let midnight = |day: Date| {
-            let at = zone.to_ambiguous_timestamp(day.to_datetime(Time::MIN));
-            let ms = at.compatible().map_or(i64::MAX, |at| at.as_millisecond());
-            ms.max(1).cast_unsigned()
-        };
-        midnight(self.0)..midnight(self.0.last_of_month().tomorrow().unwrap_or(Date::MAX))
+        Day::new(self.0, zone).bounds.start..Day::new(self.0.last_of_month(), zone).bounds.end
+    }
+
+    pub fn days(self, zone: &TimeZone) -> Vec<Day> {
+        successors(Some(self.0), |date| date.tomorrow().ok())
+            .take_while(|date| date.first_of_month() == self.0)
+            .map(|date| Day::new(date, zone))
+            .collect()
     }
 
     /// `November 2026`.
@@ -50,6 +53,38 @@ impl FromStr for Month {
             Ok(first) if text.len() == "2026-11".len() => Ok(Month(first)),
             _ => Err("use a year and a month, such as 2026-11"),
         }
+    }
+}
+
+/// A calendar day in some time zone.
+#[derive(Clone, Debug)]
+pub struct Day {
+    /// `3 Nov`.
+    pub name: String,
+    /// In Unix milliseconds. Daylight saving makes some days longer or shorter than 24 hours.
+    pub bounds: Range<u64>,
+}
+
+impl Day {
+    fn new(date: Date, zone: &TimeZone) -> Day {
+        let midnight = |day: Date| {
+            let at = zone.to_ambiguous_timestamp(day.to_datetime(Time::MIN));
+            let ms = at.compatible().map_or(i64::MAX, |at| at.as_millisecond());
+            ms.max(1).cast_unsigned()
+        };
+        Day {
+            name: format!("{} {}", date.day(), date.strftime("%b")),
+            bounds: midnight(date)..midnight(date.tomorrow().unwrap_or(Date::MAX)),
+        }
+    }
+
+    /// The last `count` days including today, oldest first.
+    pub fn latest(count: usize, now_ms: u64, zone: &TimeZone) -> Vec<Day> {
+        let today = zone.to_datetime(timestamp(now_ms)).date();
+        let dates = successors(Some(today), |date| date.yesterday().ok());
+        let mut days = Vec::from_iter(dates.take(count).map(|date| Day::new(date, zone)));
+        days.reverse();
+        days
     }
 }
 
@@ -85,6 +120,11 @@ mod tests {
         assert_eq!(Month::containing(end - 1, &zone), october);
         assert_eq!(Month::containing(end, &zone).previous(), Some(october));
         assert_eq!(october.name(), "October 2026");
+        let days = october.days(&zone);
+        assert_eq!(days.len(), 31);
+        assert_eq!(days[24].bounds.end - days[24].bounds.start, 25 * 3_600_000);
+        let latest = Day::latest(2, end, &zone);
+        assert_eq!([&latest[0].name, &latest[1].name], ["31 Oct", "1 Nov"]);
         for invalid in ["", "2026", "2026-13", "2026-10-01", "10/2026"] {
             assert!(invalid.parse::<Month>().is_err(), "{invalid}");
         }

@@ -202,7 +202,7 @@
     close();
     // Browsers limit the connections per host, so hidden tabs disconnect.
     if (!body.dataset.live || document.hidden) return;
-    source = new EventSource(body.dataset.live);
+    source = new EventSource(`${body.dataset.live}&${new URLSearchParams({ zone })}`);
     const on = (name, handle) => source.addEventListener(name, e => { silentMs = 0; handle?.(e); });
     on('heartbeat');
     on('hello', e => {
@@ -313,6 +313,22 @@
     if (file && target.reportValidity()) byId(target.dataset.into).value = await file.text();
   });
 
+  // A form shows only the fields that apply to its chosen kind.
+  const showFieldsOfKind = () => {
+    for (const field of document.querySelectorAll('[data-kinds]')) {
+      field.hidden = !field.dataset.kinds.split(' ').includes(byId('field-kind').value);
+    }
+  };
+  // The Back button restores the choice after this script has run.
+  for (const name of ['change', 'pageshow']) addEventListener(name, showFieldsOfKind);
+  // The agent would refuse input that the user can no longer see.
+  addEventListener('submit', ({ target }) => {
+    for (const input of target.querySelectorAll('[data-kinds][hidden] input')) {
+      input.value = target.elements[`was.${input.name}`]?.value ?? '';
+    }
+  });
+
+  showFieldsOfKind();
   enhance(document);
   setText(byId('time-zone'), zone ? `local time (${zone})` : 'local time');
   updateAges();

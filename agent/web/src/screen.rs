@@ -6,6 +6,8 @@ use crate::host::Host;
 use crate::snapshot::{self, events};
 use crate::traffic_samples::{History, Range, Subject};
 use crate::view::{self, Filter, Graphs, Scene, Summary};
+use ha_admin_client::names::Names;
+use ha_config::time_text::TimeZone;
 use ha_core::base::sync::lock;
 use ha_core::base::text::printable;
 use ha_core::state::trust::Access;
@@ -53,6 +55,8 @@ pub struct Screen {
     filter: Filter,
     /// `None` lets the range follow the data.
     range: Option<Range>,
+    /// The browser's time zone, which the script adds to the URL of the live updates.
+    zone: TimeZone,
 }
 
 pub struct Rendered {
@@ -81,6 +85,7 @@ impl Screen {
             name,
             filter,
             range,
+            zone: TimeZone::get(query.get("zone")).unwrap_or(TimeZone::UTC),
         }
     }
 
@@ -110,7 +115,7 @@ impl Screen {
         let (mut client, name) = (source.client.clone(), self.name.as_str());
         let mut snapshot = snapshot::fetch(&client, source.host.wall().0).await?;
         if self.kind == ScreenKind::Services {
-            snapshot.add_outages(&mut client).await;
+            snapshot.add_outages(&mut client, &self.zone).await;
         }
         if self.kind == ScreenKind::Nodes {
             snapshot.add_owner_history(&mut client).await?;
@@ -151,6 +156,7 @@ impl Screen {
         let unknown =
             |what| Status::not_found(format!("{what} {} does not exist.", printable(name)));
         let (status, scene) = (&snapshot.status, Scene::new(&snapshot, source.role));
+        let names;
         let (title, main) = match self.kind {
             ScreenKind::Services => (status.cluster.as_str(), view::services(&scene)),
             ScreenKind::Statistics => {
@@ -170,8 +176,9 @@ impl Screen {
                 let server = status.servers.iter().find(|s| s.path() == name);
                 let server = server.ok_or_else(|| unknown("Server"))?;
                 let graphs = graphs(Subject::Server(server.id), server.direct.is_some());
+                names = Names::of(status);
                 (
-                    name,
+                    names.server(name),
                     view::server(&scene, server, &graphs, sessions.as_ref(), &recent),
                 )
             }

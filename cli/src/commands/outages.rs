@@ -1,7 +1,8 @@
 //! `outages`: prints the monthly availability report of `ha-admin-client`.
 
-use ha_admin_client::availability::{NO_HISTORY, PeriodKind, Report, Scope, length, length_ms};
+use ha_admin_client::availability::{NO_HISTORY, PeriodKind, Report, Scope, length_ms};
 use ha_config::month::rfc3339;
+use ha_core::base::units::measured;
 use jiff::tz::TimeZone;
 
 use super::Context;
@@ -75,9 +76,12 @@ fn print(out: &Output, scope: &Scope, report: &Report) -> Result<(), Failure> {
     let mut periods = Table::new(&["SERVICE", "TYPE", "START", "END", ">LENGTH", "CAUSE"]);
     for service in &report.services {
         let history = &service.history;
-        let cells = [history.service.clone()]
-            .into_iter()
-            .chain(service.figures());
+        let name = if out.is_terminal() {
+            &service.name
+        } else {
+            &history.service
+        };
+        let cells = [name.clone()].into_iter().chain(service.figures());
         let mut until = time(history.until_ms);
         if history.is_removed {
             until.push_str(" (removed)");
@@ -85,14 +89,14 @@ fn print(out: &Output, scope: &Scope, report: &Report) -> Result<(), Failure> {
         totals.row(cells.chain([time(history.since_ms), until]).map(Cell::from));
         for period in &history.periods {
             let cells = [
-                history.service.clone(),
+                name.clone(),
                 PeriodKind::of(period).label().to_lowercase(),
                 time(period.start_ms),
                 match period.is_ongoing {
                     true => "ongoing".to_owned(),
                     false => time(period.end_ms),
                 },
-                length(length_ms(period)),
+                measured(length_ms(period)),
                 period.text.clone(),
             ];
             periods.row(cells.map(Cell::from));

@@ -91,3 +91,24 @@ fn the_csv_has_totals_and_periods_and_no_formula() {
         ]
     );
 }
+
+#[test]
+fn outages_that_begin_together_are_one_incident() {
+    let mut both = report(2, &[(0, 5, false), (5, 9, false), (100, DAY, false)]);
+    // The last two lie within the other service's long outage.
+    let periods = [(2, 12, false), (100, 200, true), (60_000, 62_000, false)];
+    both.services.extend(report(2, &periods).services);
+    let incidents = both.incidents();
+    let lost = incidents.iter().map(|i| Vec::from_iter(i.lost_ms.clone()));
+    assert_eq!(
+        Vec::from_iter(lost),
+        [
+            vec![(0, 9), (1, 10)],
+            vec![(0, DAY - 100)],
+            vec![(1, 100)],
+            vec![(1, 2000)]
+        ]
+    );
+    assert_eq!(incidents[0].end_ms, START + 12);
+    assert_eq!(incidents[0].causes.len(), 1);
+}

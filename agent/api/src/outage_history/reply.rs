@@ -1,5 +1,6 @@
 //! Builds the reply of `Outages`.
 
+use super::failures::Failures;
 use crate::error::RequestError;
 use ha_core::base::text::printable;
 use ha_core::base::time::Timestamp;
@@ -9,6 +10,7 @@ use ha_core::state::Facts;
 use ha_core::state::failover_report::FailoverSubject;
 use ha_core::state::outage_history::{RETENTION, Service, ServiceHistory, ServiceState};
 use ha_proto::control as pb;
+use std::cell::LazyCell;
 use std::time::Duration;
 
 /// A new owner opens the failover report just after it has taken the VIP.
@@ -37,6 +39,13 @@ pub(super) fn outages(
         ms => Timestamp(ms).min(now),
     };
     let oldest = Timestamp(r.since_ms.max(now.0.saturating_sub(millis(RETENTION))));
+    // The first page polls every second, and most histories need no search of the event log.
+    let failures = LazyCell::new(|| Failures::of(facts));
+    let details = |service: &Service, period: Period| match period.state? {
+        ServiceState::Failover => owner_change(facts, period),
+        ServiceState::NoServer => failures.explain(service, period),
+        _ => None,
+    };
     let convert = |(service, history): (&Service, &ServiceHistory)| {
         let (since, until) = (
             history.since.max(oldest),
@@ -54,7 +63,7 @@ pub(super) fn outages(
             since_ms: since.0,
             until_ms: until.0,
             periods: found
-                .map(|p| period(facts, service, history, p, now))
+                .map(|p| period(service, history, p, details(service, p), now))
                 .collect(),
         })
     };
@@ -92,20 +101,19 @@ fn owner_change(facts: &Facts, period: Period) -> Option<String> {
         .iter()
         .filter(|r| around.contains(&r.at));
     reports.find_map(|report| match &report.what {
-        FailoverSubject::Owner { from, to, .. }
-            if from != to && period.state == Some(ServiceState::Failover) =>
-        {
+        FailoverSubject::Owner { from, to, .. } if from != to => {
             Some(format!("The virtual IP was moving from {from} to {to}."))
         }
         _ => None,
     })
 }
 
+/// `details` replaces the general description of the cause.
 fn period(
-    facts: &Facts,
     service: &Service,
     history: &ServiceHistory,
     period: Period,
+    details: Option<String>,
     now: Timestamp,
 ) -> pb::OutagePeriod {
     let (cause, text) = match period.state {
@@ -154,6 +162,6 @@ fn period(
         is_planned: period.state.is_some_and(ServiceState::is_planned),
         is_ongoing: period.end == now,
         cause: cause.to_owned(),
-        text: owner_change(facts, period).unwrap_or_else(|| text.to_owned()),
+        text: details.unwrap_or_else(|| text.to_owned()),
     }
 }

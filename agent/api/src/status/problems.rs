@@ -12,6 +12,7 @@ mod routes;
 mod servers;
 
 use crate::context::quorum::ControllerStatus;
+use crate::name_list::{NAMES_MAX, listed};
 use crate::status::symptoms::Symptoms;
 use ha_core::base::id::{NodeId, ServerId};
 use ha_core::base::time::Timestamp;
@@ -25,9 +26,6 @@ use ha_core::state::Facts;
 use ha_proto::control::{ServerStatus, StatusReply};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-
-/// The names that a sentence lists.
-const NAMES_MAX: usize = 4;
 
 /// Returns the problems, most severe first. `to_start` are the voters that would restore quorum.
 pub(super) fn group(
@@ -179,20 +177,6 @@ fn words(what: impl Into<String>, effect: impl Into<String>, next_step: impl Int
         effect: effect.into(),
         next_step: next_step.into(),
         ..Card::default()
-    }
-}
-
-/// Sorts and joins distinct names: `node-1, node-2 and node-3`.
-fn listed<S: AsRef<str>>(names: impl IntoIterator<Item = S>) -> String {
-    let names: BTreeSet<String> = names.into_iter().map(|n| n.as_ref().to_owned()).collect();
-    let mut names = Vec::from_iter(names);
-    if names.len() > NAMES_MAX {
-        let others = names.split_off(NAMES_MAX - 1).len();
-        names.push(format!("{others} others"));
-    }
-    match names.split_last() {
-        Some((last, rest)) if !rest.is_empty() => format!("{} and {last}", rest.join(", ")),
-        _ => names.concat(),
     }
 }
 

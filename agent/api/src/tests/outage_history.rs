@@ -174,6 +174,28 @@ async fn an_outage_begins_with_the_first_failed_check_of_the_last_server() {
     expect(&cluster, &[1, 2], &[("no-server", stopped, started + 1500)]).await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn the_cause_names_the_program_and_the_machines_that_failed() {
+    let site = SITE.replace("fall = 3", "fall = 8") + "port_names = { 9100 = 'Spooler' }";
+    let cluster = TestCluster::start(3, &site).await;
+    after(5).await;
+    // Server b stays down. The second failure of a ends before a verdict, and b does not explain it.
+    for seconds in [15, 4] {
+        set_all_failing(&cluster, true);
+        after(seconds).await;
+        cluster.set_failing([10, 0, 1, 1].into(), false);
+        after(20).await;
+    }
+    let periods = outages(&cluster, 2).await.services.remove(0).periods;
+    assert_eq!(
+        Vec::from_iter(periods.into_iter().map(|p| p.text)),
+        [
+            "Spooler was not answering on a and b.",
+            "No server of app accepted new clients on at least one port."
+        ]
+    );
+}
+
 fn set_all_failing(cluster: &TestCluster, is_failing: bool) {
     for server in [1, 2] {
         cluster.set_failing([10, 0, 1, server].into(), is_failing);

@@ -141,7 +141,14 @@ impl Pages {
         let client = caller.client();
         let (grep, since, now) = (form.get("grep"), form.get("since"), self.host.wall().0);
         let wanted = search_text(grep);
-        let mut found = events(&client, self.since(since)?, wanted, EVENTS_API).await?;
+        let incident = view::incident_range(since);
+        let is_live = incident.is_none();
+        let range = match incident {
+            Some(range) => range,
+            None => self.since(since)?..u64::MAX,
+        };
+        let mut found = events(&client, range.start, wanted, EVENTS_API).await?;
+        found.retain(|event| event.at_ms < range.end);
         let newest = found.first().map_or(0, |e| e.seq);
         let least = view::event_severity(form.get("severity"));
         found.retain(|event| view::event_severity(&event.severity) >= least);
@@ -160,8 +167,8 @@ impl Pages {
             crate::form::encoded(wanted)
         );
         let frame = Frame {
-            live: &live,
-            auto_reload: true,
+            live: if is_live { &live } else { "" },
+            auto_reload: is_live,
             ..caller.frame("Events", "/events")
         };
         let status = caller.client().status(StatusRequest {}).await?.into_inner();

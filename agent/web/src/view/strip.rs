@@ -1,53 +1,49 @@
-//! The availability strip: a service's outages, failovers and unknown periods on a time axis.
-//!
-//! A card's strip ends at the next full minute. Otherwise every poll would move its marks, and
-//! cause a live update.
+//! The availability strip: one segment for each day of a service's history.
 
-use super::graph::clock;
 use super::{age, prose, time};
 use crate::form::encoded;
-use crate::snapshot::{MINUTE_MS, OUTAGE_DAYS, Snapshot};
-use ha_admin_client::availability::{PeriodKind, length, length_ms, outages};
-use ha_core::base::text::printable;
-use ha_proto::control::{OutagePeriod, OutagesReply, ServiceOutages};
+use crate::snapshot::{OUTAGE_DAYS, Snapshot};
+use ha_admin_client::availability::{PeriodKind, availability_percent, length_ms, outages};
+use ha_config::month::Day;
+use ha_core::base::units::measured;
+use ha_proto::control::{OutagesReply, ServiceOutages};
 use maud::{Markup, html};
 use std::collections::{BTreeMap, BTreeSet};
 
-const HOUR_MS: u64 = 60 * MINUTE_MS;
-/// The number of positions on a bar. Periods of one kind that begin at the same position share a
-/// mark, which bounds the size of the page.
-const POSITIONS: u64 = 400;
-
 pub fn of_service(snapshot: &Snapshot, name: &str) -> Markup {
-    strip(&snapshot.outages, name, false)
+    strip(snapshot, name, false)
 }
 
 pub fn of_floating_ip(snapshot: &Snapshot, name: &str) -> Markup {
-    strip(&snapshot.outages, name, true)
+    strip(snapshot, name, true)
 }
 
-/// Shows the last 24 hours. A shorter history fills the whole width.
-fn strip(reply: &OutagesReply, name: &str, is_floating_ip: bool) -> Markup {
+fn strip(snapshot: &Snapshot, name: &str, is_floating_ip: bool) -> Markup {
+    let reply = &snapshot.outages;
     let mut recorded = reply.services.iter().filter(|s| s.since_ms < s.until_ms);
     let Some(history) = recorded.rfind(|s| s.service == name && s.is_floating_ip == is_floating_ip)
     else {
         return html! {};
     };
-    let end = history.until_ms.next_multiple_of(MINUTE_MS);
-    let start = history.since_ms.max(end.saturating_sub(24 * HOUR_MS));
-    let ticks: u64 = if end - start < HOUR_MS { 1 } else { 4 };
+    let axis = html! {
+        p.axis aria-hidden="true" {
+            @if let Some(first) = snapshot.days.first() { span { (first.name) } }
+            span { "Today" }
+        }
+    };
     html! {
         div.strip {
             p.head {
-                span.quiet { @if start == history.since_ms { "Since recording began" } @else { "Last 24 hours" } }
+                span {
+                    strong { (availability_percent(history)) "%" }
+                    span.quiet {
+                        @if history.since_ms > reply.since_ms { " since recording began" }
+                        @else { " in the last " (OUTAGE_DAYS) " days" }
+                    }
+                }
                 a href={ "/availability#" (encoded(&anchor(history))) } { "Monthly report" }
             }
-            (bar(history, start, end))
-            p.axis aria-hidden="true" {
-                @for tick in 0..ticks { (clock(start + (end - start) * tick / ticks)) }
-                span { "now" }
-            }
-            (legend(history, start))
+            (bar(history, &snapshot.days, &axis))
             p { (summary(reply, history)) }
         }
     }
@@ -67,7 +63,7 @@ fn summary(reply: &OutagesReply, history: &ServiceOutages) -> Markup {
                 @let state = if reply.may_be_old.is_empty() { "Down" } else { "Probably down" };
                 strong.bad { (state) " for " (age(start, reply.until_ms)) } ", since " (time(start)) "."
             } @else {
-                "Last outage: " strong { (length(outage.iter().map(length_ms).sum())) } " at " (time(start)) ". "
+                "Last outage: " strong { (measured(outage.iter().map(length_ms).sum())) } " at " (time(start)) ". "
                 @if let Some(longest) = outage.iter().max_by_key(|period| length_ms(period)) {
                     span.quiet { (prose(&longest.text)) }
                 }
@@ -79,7 +75,7 @@ fn summary(reply: &OutagesReply, history: &ServiceOutages) -> Markup {
         }
         @if let Some(period) = unknown {
             @if period.is_ongoing { " The state has been unknown since " }
-            @else { " The state was unknown for " (length(length_ms(period))) " from " }
+            @else { " The state was unknown for " (measured(length_ms(period))) " from " }
             (time(period.start_ms)) "."
         }
         @if !reply.may_be_old.is_empty() { " This node cannot confirm the recent history." }
@@ -105,90 +101,87 @@ pub const fn tone(kind: PeriodKind) -> &'static str {
     }
 }
 
-fn periods_after(history: &ServiceOutages, start: u64) -> impl Iterator<Item = &OutagePeriod> {
-    history
-        .periods
-        .iter()
-        .filter(move |period| period.end_ms > start)
-}
-
-/// Draws the time from `start` to `end`, which must be later.
-pub fn bar(history: &ServiceOutages, start: u64, end: u64) -> Markup {
-    let position = |at: u64| (at.clamp(start, end) - start) * POSITIONS / (end - start);
-    let mut marks = BTreeMap::new();
-    for period in periods_after(history, start) {
-        let from = position(period.start_ms).min(POSITIONS - 1);
-        let (to, extent) = match period.is_ongoing {
-            true => (POSITIONS, "ongoing".to_owned()),
-            false => (
-                position(period.end_ms).max(from + 1),
-                format!("{}. {}", length(length_ms(period)), printable(&period.text)),
-            ),
-        };
-        marks.insert((PeriodKind::of(period), from), (to, extent));
-    }
-    let label = match marks.is_empty() {
-        true => "Timeline without outages",
-        false => "Timeline with outages or unknown periods",
-    };
+/// Draws a segment for each day, then `axis`, and a legend if any day lost time.
+pub fn bar(history: &ServiceOutages, days: &[Day], axis: &Markup) -> Markup {
+    let segments = Vec::from_iter(days.iter().map(|day| Segment::of(history, day)));
+    let kinds = BTreeSet::from_iter(segments.iter().filter_map(Segment::kind));
+    let affected = segments.iter().filter_map(Segment::kind).count();
     html! {
-        svg.timeline role="img" aria-label=(label) {
-            (available())
-            @for ((kind, from), (to, extent)) in marks {
-                g { title { (kind.label()) ": " (extent) } (mark(kind, from, to)) }
+        div.days role="img" aria-label={ "Days with downtime or unknown time: " (affected) } {
+            @for (day, segment) in days.iter().zip(&segments) {
+                i class=[segment.class()] title={ (day.name) ": " (segment.describe()) } {}
             }
         }
-    }
-}
-
-fn available() -> Markup {
-    html! { rect.available y="30%" width="100%" height="50%" rx="2" {} }
-}
-
-/// The kinds differ in shape as well as in colour. The outline keeps a short period visible.
-fn mark(kind: PeriodKind, from: u64, to: u64) -> Markup {
-    let percent = |position: u64| format!("{}%", (position * 100) as f64 / POSITIONS as f64);
-    let (x, width) = (percent(from), percent(to - from));
-    html! {
-        g class=(tone(kind)) { @match kind {
-            PeriodKind::Outage => { rect x=(x) y="10%" width=(width) height="85%" {} }
-            PeriodKind::Planned => { rect x=(x) y="30%" width=(width) height="65%" {} }
-            PeriodKind::Removed => { rect x=(x) y="30%" width=(width) height="50%" {} }
-            PeriodKind::Failover => {
-                rect x=(x) y="30%" width=(width) height="48%" {}
-                circle cx=(percent(from.midpoint(to))) cy="15%" r="4" {}
-            }
-            PeriodKind::Unknown => {
-                rect x=(x) y="30%" width=(width) height="50%" {}
-                line x1=(x) x2=(percent(to)) y1="55%" y2="55%" {}
-            }
-        } }
-    }
-}
-
-/// Explains the marks that the bar from `start` has.
-pub fn legend(history: &ServiceOutages, start: u64) -> Markup {
-    let kinds: BTreeSet<_> = periods_after(history, start).map(PeriodKind::of).collect();
-    let sample = |kind| match kind {
-        PeriodKind::Removed | PeriodKind::Unknown => mark(kind, 0, POSITIONS),
-        _ => mark(kind, POSITIONS * 9 / 20, POSITIONS * 11 / 20),
-    };
-    html! {
+        (axis)
         @if !kinds.is_empty() { p.marks aria-hidden="true" {
-            span { svg { (available()) } "Available" }
-            @for kind in kinds.iter().rev() { span { svg { (sample(*kind)) } (kind.label()) } }
+            span { i.good {} "Available" }
+            @for kind in kinds.iter().rev() { span { i class=(tone(*kind)) {} (kind.label()) } }
         } }
+    }
+}
+
+/// One day of a service's history.
+struct Segment {
+    is_recorded: bool,
+    lost_ms: BTreeMap<PeriodKind, u64>,
+}
+
+impl Segment {
+    fn of(history: &ServiceOutages, day: &Day) -> Segment {
+        let overlap = |start: u64, end: u64| {
+            end.min(day.bounds.end)
+                .saturating_sub(start.max(day.bounds.start))
+        };
+        let mut lost_ms: BTreeMap<PeriodKind, u64> = BTreeMap::new();
+        for period in &history.periods {
+            let ms = overlap(period.start_ms, period.end_ms);
+            if ms > 0 {
+                *lost_ms.entry(PeriodKind::of(period)).or_default() += ms;
+            }
+        }
+        let removed_ms = lost_ms.remove(&PeriodKind::Removed).unwrap_or(0);
+        Segment {
+            is_recorded: overlap(history.since_ms, history.until_ms) > removed_ms,
+            lost_ms,
+        }
+    }
+
+    /// Any outage marks the day. Otherwise the longest kind does, so that a failover cannot hide
+    /// the unknown hours of a power loss.
+    fn kind(&self) -> Option<PeriodKind> {
+        let kinds = self.lost_ms.keys().copied();
+        kinds.max_by_key(|kind| (*kind == PeriodKind::Outage, self.lost_ms[kind]))
+    }
+
+    fn class(&self) -> Option<&'static str> {
+        self.is_recorded.then(|| self.kind().map_or("good", tone))
+    }
+
+    fn describe(&self) -> String {
+        if !self.is_recorded {
+            return "Not recorded".to_owned();
+        }
+        if self.lost_ms.is_empty() {
+            return "Available".to_owned();
+        }
+        let lost = self.lost_ms.iter().rev();
+        Vec::from_iter(lost.map(|(kind, ms)| format!("{} {}", kind.label(), measured(*ms))))
+            .join(", ")
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use ha_config::time_text::TimeZone;
+    use ha_proto::control::OutagePeriod;
 
-    const NOW: u64 = 1000 * HOUR_MS + 1;
+    /// 10 February 1970 in UTC.
+    const MIDNIGHT: u64 = 40 * 86_400_000;
+    const NOW: u64 = MIDNIGHT + 3_600_000;
 
     fn render(since_ms: u64, until_ms: u64, periods: Vec<OutagePeriod>) -> String {
-        let reply = OutagesReply {
+        let outages = OutagesReply {
             services: vec![ServiceOutages {
                 since_ms,
                 until_ms,
@@ -198,7 +191,12 @@ mod tests {
             until_ms,
             ..OutagesReply::default()
         };
-        strip(&reply, "", false).into_string()
+        let snapshot = Snapshot {
+            outages,
+            days: Day::latest(OUTAGE_DAYS, until_ms, &TimeZone::UTC),
+            ..Snapshot::default()
+        };
+        of_service(&snapshot, "").into_string()
     }
 
     fn second(start_ms: u64) -> OutagePeriod {
@@ -211,37 +209,42 @@ mod tests {
     }
 
     #[test]
-    fn a_short_outage_is_marked_and_stays_in_place_for_a_minute() {
-        let at = |now| render(0, now, vec![second(NOW - 6 * HOUR_MS)]);
+    fn an_outage_at_midnight_marks_both_days_and_causes_no_further_update() {
+        let at = |now| render(0, now, vec![second(MIDNIGHT - 300)]);
         let strip = at(NOW);
-        assert!(
-            strip.contains(r#"x="74.75%" y="10%" width="0.25%""#),
-            "{strip}"
-        );
-        assert!(
-            strip.contains("Last outage: <strong>1.0s") && !strip.contains("<b>"),
-            "{strip}"
-        );
+        for part in [
+            ">99.999%<",
+            r#"class="good" title="8 Feb: Available""#,
+            r#"class="bad" title="9 Feb: Outage 300 ms""#,
+            r#"class="bad" title="10 Feb: Outage 700 ms""#,
+            "Last outage: <strong>1.0 s",
+            "&lt;b&gt;",
+        ] {
+            assert!(strip.contains(part), "{part}: {strip}");
+        }
         assert_eq!(strip, at(NOW + 59_000));
     }
 
     #[test]
-    fn unknown_time_has_its_own_shape_and_sentence() {
-        let at = |now| {
-            let period = OutagePeriod {
+    fn unknown_time_outweighs_a_shorter_failover_but_no_outage() {
+        for (cause, class) in [("failover", "unknown"), ("no-server", "bad")] {
+            let short = OutagePeriod {
+                cause: cause.into(),
+                ..second(MIDNIGHT)
+            };
+            let unknown = OutagePeriod {
                 is_unknown: true,
                 is_ongoing: true,
-                end_ms: now,
-                ..second(NOW - HOUR_MS)
+                end_ms: NOW,
+                ..second(NOW - 60_000)
             };
-            render(0, now, vec![period])
-        };
-        let strip = at(NOW);
-        assert!(
-            strip.contains("<line") && strip.contains("unknown since"),
-            "{strip}"
-        );
-        assert_eq!(strip, at(NOW + 59_000));
+            let strip = render(0, NOW, vec![short, unknown]);
+            assert!(
+                strip.contains(&format!(r#"{class}" title="10 Feb"#)),
+                "{strip}"
+            );
+            assert!(strip.contains("unknown since"), "{strip}");
+        }
     }
 
     #[test]
@@ -260,15 +263,9 @@ mod tests {
     fn a_new_service_claims_only_its_recorded_time() {
         let strip = render(NOW - 5000, NOW, Vec::new());
         assert!(
-            strip.contains("No outage since") && !strip.contains("24 hours"),
+            strip.contains("No outage since") && !strip.contains("30 days"),
             "{strip}"
         );
-    }
-
-    #[test]
-    fn a_flapping_service_has_a_bounded_number_of_marks() {
-        let periods = (1..5000).rev().map(|n| second(NOW - n * 15_000));
-        let marks = render(0, NOW, periods.collect()).matches("<title>").count();
-        assert!(marks as u64 <= POSITIONS, "{marks}");
+        assert_eq!(strip.matches("Not recorded").count(), OUTAGE_DAYS - 1);
     }
 }

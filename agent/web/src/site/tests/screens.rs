@@ -87,13 +87,59 @@ async fn the_buttons_follow_the_role() {
     for role in [Access::Viewer, Access::Operator, Access::Admin] {
         let page = page(&agent, "/", role).await;
         for (link, needs) in [
-            ("do=patch&amp;target=ts%2Fprimary-1", Access::Operator),
-            ("do=return&amp;target=ts%2Fprimary-2", Access::Operator),
+            ("do=patch&amp;target=node-1", Access::Operator),
+            ("do=return&amp;target=node-2", Access::Operator),
             ("/edit/", Access::Admin),
         ] {
             assert_eq!(page.contains(link), role >= needs, "{role:?}: {link}");
         }
     }
+}
+
+#[tokio::test]
+async fn each_machine_has_one_row_and_one_patch_button() {
+    // Six backends share a column.
+    for (backends, columns) in [(2, 4), (6, 3)] {
+        let agent = with_service();
+        {
+            let mut status = agent.status.lock().unwrap();
+            let model = std::mem::take(&mut status.servers).remove(0);
+            for backend in 0..backends {
+                for (node, host) in [("node-1", ""), ("unjoined", ""), ("", "10.0.0.9")] {
+                    status.servers.push(ha_proto::control::ServerStatus {
+                        backend: format!("backend-{backend}"),
+                        server: format!("on-{node}{host}"),
+                        node: node.into(),
+                        host: host.into(),
+                        ..model.clone()
+                    });
+                }
+            }
+        }
+        let page = page(&agent, "/", Access::Operator).await;
+        for (part, times) in [
+            ("id=\"machine-", 4),
+            ("scope=\"col\"", columns),
+            ("data-server=", 3 * backends),
+            ("do=patch", 3),
+            ("do=patch&amp;target=10.0.0.9", 1),
+            ("VIP owner", 1),
+        ] {
+            assert_eq!(page.matches(part).count(), times, "{part}: {page}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_header_and_the_sign_in_page_name_the_cluster() {
+    let agent = with_service();
+    let form = page(&agent, "/account", Access::Viewer).await;
+    assert!(
+        form.contains(">site</a>") && form.contains("/help"),
+        "{form}"
+    );
+    let guest = fetch(&Site::new(agent), "/sign-in", &[], port(false)).await;
+    assert!(text_of(guest).await.contains("Sign in to site"));
 }
 
 #[tokio::test]
@@ -111,10 +157,17 @@ async fn return_undoes_only_what_a_user_did() {
             status.servers[1].admin = server.into();
             status.servers[1].admin_since_ms = since_ms;
         }
-        let page = page(&agent, "/", Access::Operator).await;
-        let mut found = vec!["return", "ready", "patch"];
-        found.retain(|action| page.contains(&format!("do={action}&amp;target=ts%2Fprimary-2")));
-        assert_eq!(found, wanted, "{node} {server} {since_ms}");
+        for path in ["/", "/servers/ts/primary-2"] {
+            let page = page(&agent, path, Access::Operator).await;
+            let unfolded = page.split("more-actions").next().unwrap();
+            let mut found = vec!["return", "ready", "patch", "drain", "maint", "down"];
+            found.retain(|action| {
+                let links = ["node-2", "ts%2Fprimary-2"]
+                    .map(|target| format!("do={action}&amp;target={target}"));
+                links.iter().any(|link| unfolded.contains(link))
+            });
+            assert_eq!(found, wanted, "{path}: {node} {server} {since_ms}");
+        }
     }
 }
 
@@ -194,7 +247,7 @@ async fn without_quorum_pages_show_no_owner_green_server_or_button() {
     let page = page(&agent, "/", Access::Viewer).await;
     for part in [
         "data-kind=\"quorum-lost\" data-severity=\"critical\"",
-        "last known: node-1",
+        "last known owner: node-1",
         "last known state: up",
     ] {
         assert!(page.contains(part), "{part}: {page}");
@@ -218,10 +271,10 @@ async fn live_updates_send_the_page_and_then_what_changes() {
     agent.status.lock().unwrap().holder = "node-2".to_owned();
     let news = next().await;
     assert!(
-        news.contains("{\"facts\":") && news.contains("node-2"),
+        news.contains("\"machines\":") && news.contains("node-2"),
         "{news}"
     );
-    assert!(!news.contains("primary-1"), "{news}");
+    assert!(!news.contains("service-auth"), "{news}");
     agent.status.lock().unwrap().frontends.clear();
     let news = next().await;
     assert!(
@@ -329,6 +382,17 @@ async fn the_severity_filters_the_events_their_stream_and_their_export() {
             let text = page(&agent, &format!("{path}severity={least}"), Access::Viewer).await;
             assert_eq!(text.contains(part), is_shown, "{path} {least}: {text}");
         }
+    }
+}
+
+#[tokio::test]
+async fn the_events_of_an_incident_end_with_it() {
+    let agent = with_service();
+    for (age_ms, is_shown) in [(0, true), (6000, false)] {
+        let path = format!("/events?since=1..{}", crate::testing::NOW - age_ms);
+        let text = page(&agent, &path, Access::Viewer).await;
+        assert_eq!(text.contains("event-7"), is_shown, "{text}");
+        assert!(!text.contains("data-live"), "{text}");
     }
 }
 
