@@ -5,7 +5,7 @@ umask 022
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 root=$(dirname "$here")
 
-usage() { sed -n '2,4s/^# \{0,1\}//p' "$0"; }
+usage() { sed -n '/^#/!q; 2,$s/^# \{0,1\}//p' "$0"; }
 binaries="" version="" output="$PWD"
 while [ $# -gt 0 ]; do
     case "$1" in

@@ -187,3 +187,13 @@ fn the_msi_installs_upgrades_and_uninstalls_and_keeps_the_data() {
     // A separate test would have to build the packages again.
     run_hosted_script(cluster.machine(3), &packages);
 }
+
+#[test]
+#[ignore = "end-to-end test: use tests/run"]
+fn the_given_command_signs_the_programs_and_the_msi() {
+    if !is_ready() || !ha_tests::guard::ready(&["osslsigncode"]) {
+        return;
+    }
+    let done = process::run(script("tests/windows/signing"), b"", BOUND * 3);
+    assert_eq!(done.code, Some(0), "{}{}", done.text(), done.stderr);
+}
