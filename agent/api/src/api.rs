@@ -139,12 +139,11 @@ impl Api {
             notify.conditions()
         });
         self.spawn("conditions", watch);
-        if let Some(config) = backups {
-            self.spawn(
-                "backup",
-                backup::write_scheduled_backups(cx(), config, status),
-            );
-        }
+        let backups = backups.unwrap_or_else(|| BackupConfig::default_in(&self.data_dir));
+        self.spawn(
+            "backup",
+            backup::write_scheduled_backups(cx(), backups, status),
+        );
         self.spawn("drills", drill::clean_up_abandoned_drills(cx()));
         self.spawn("rebalance", crate::rebalance::run_rebalancer(cx()));
         self.spawn("dns", dns::resolve_server_names(cx()));

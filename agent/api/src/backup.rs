@@ -1,4 +1,4 @@
-//! Creates backups, on request and on the schedule in `agent.toml`.
+//! Creates backups, on request and on schedule.
 
 use crate::context::{Context, Destination};
 use crate::error::RequestError;
@@ -9,6 +9,7 @@ use ha_core::base::sync::lock;
 use ha_core::base::time::Timestamp;
 use ha_core::base::units::millis;
 use ha_core::control::backups::{is_scheduled_backup, name};
+use ha_core::model::BackupSchedule;
 use ha_core::state::Facts;
 use ha_core::state::command::Command;
 use ha_core::state::stick::StickIndex;
@@ -90,15 +91,21 @@ impl BackupStatus {
     }
 }
 
-/// Writes backups on schedule.
+/// Writes backups on the schedule in `agent.toml`, or else on the cluster's.
 pub(crate) async fn write_scheduled_backups(
     cx: Arc<Context>,
     config: BackupConfig,
     news: BackupStatus,
 ) {
     let clock = &cx.env.clock;
+    let mut last_secret = None;
     loop {
         clock.rest(EVERY).await;
+        let of_cluster = || cx.consensus.facts().config.backup.as_deref().cloned();
+        let Some(schedule) = config.schedule.clone().or_else(of_cluster) else {
+            news.set(String::new());
+            continue;
+        };
         // Without quorum the state may be stale, and must not pass for a fresh backup.
         if cx.consensus.facts().config_version == 0 || cx.quorum_loss().await.is_some() {
             continue;
@@ -107,13 +114,18 @@ pub(crate) async fn write_scheduled_backups(
         // Treat an unreadable directory as empty; the write reports the error.
         let mut newest = newest(&config).unwrap_or_default();
         let mut failed = None;
-        if config.schedule.is_due(newest, now) {
-            match write(&cx, &config, now).await {
-                Ok(()) => newest = Some(now),
+        // The old passphrase may be forgotten, so a new one gets a backup at once.
+        let last_secret = last_secret.get_or_insert_with(|| schedule.secret.clone());
+        if schedule.is_due(newest, now) || *last_secret != schedule.secret {
+            match write(&cx, &config, schedule.clone(), now).await {
+                Ok(()) => {
+                    newest = Some(now);
+                    last_secret.clone_from(&schedule.secret);
+                }
                 Err(why) => failed = Some(why),
             }
         }
-        let warning = config.schedule.warning(newest, failed.as_deref(), now);
+        let warning = schedule.warning(newest, failed.as_deref(), now);
         news.set(warning.unwrap_or_default());
         if let Some(error) = failed {
             tracing::warn!(directory = %config.directory.display(), error, "backup failed; will retry");
@@ -137,26 +149,36 @@ fn newest(config: &BackupConfig) -> io::Result<Option<Timestamp>> {
     Ok(newest)
 }
 
-async fn write(cx: &Context, config: &BackupConfig, now: Timestamp) -> Result<(), String> {
-    let passphrase = open_secret(cx, &config.secret)?;
+async fn write(
+    cx: &Context,
+    config: &BackupConfig,
+    schedule: BackupSchedule,
+    now: Timestamp,
+) -> Result<(), String> {
+    let passphrase = open_secret(cx, &schedule.secret)?;
     let (content, cluster) = backup_content(cx).map_err(|e| e.text)?;
     let config = config.clone();
     let writing = tokio::task::spawn_blocking(move || {
         let locked = passphrase::encrypt(&passphrase, &content).map_err(|e| e.to_string())?;
-        put(&config, &name(&cluster, now), &locked)
+        put(&config, &schedule, &name(&cluster, now), &locked)
             .map_err(|e| format!("{}: {e}", config.directory.display()))
     });
     writing.await.map_err(|e| e.to_string())?
 }
 
-fn put(config: &BackupConfig, name: &str, content: &[u8]) -> io::Result<()> {
+fn put(
+    config: &BackupConfig,
+    schedule: &BackupSchedule,
+    name: &str,
+    content: &[u8],
+) -> io::Result<()> {
     fs::create_dir_all(&config.directory)?;
     write_private(&config.directory.join(name), content)?;
     let mut names = Vec::new();
     for entry in fs::read_dir(&config.directory)? {
         names.push(entry?.file_name().to_string_lossy().into_owned());
     }
-    for old in config.schedule.expired(&names) {
+    for old in schedule.expired(&names) {
         ha_os::fs::remove_file(&config.directory.join(old))?;
     }
     tracing::info!(directory = %config.directory.display(), name, "backup written");

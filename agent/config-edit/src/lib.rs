@@ -29,7 +29,10 @@ mod summary;
 mod template;
 mod tree;
 
-pub use channel::{ChannelKind, NewSecret, PROXY_PASSWORD, SECRET_FIELDS, SEVERITIES};
+pub use backup::interval_label;
+pub use channel::{
+    ChannelKind, NewSecret, PROXY_PASSWORD, REPEATED_PASSPHRASE, SECRET_FIELDS, SEVERITIES,
+};
 pub use directory::GroupSids;
 pub use draft::Members;
 pub use form::{EditError, EditForm, Field, Input, Place, Values};

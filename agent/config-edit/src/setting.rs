@@ -1,11 +1,15 @@
 //! Changes a setting of the whole cluster, such as its timing or a virtual IP.
 
+mod timing;
+
+pub use timing::TimingStep;
+
+use crate::channel::NewSecret;
 use crate::directory::{self, GroupSids};
 use crate::draft::Draft;
-use crate::form::{EditForm, Field, Filled, Input, Place, Result};
-use crate::{owner_probe, tree};
+use crate::form::{EditForm, Field, Filled, Input, Result};
+use crate::{backup, owner_probe, tree};
 use ha_core::base::time::format_duration;
-use ha_core::base::units::parse_duration;
 use ha_core::model::{OnQuorumLoss, Timing};
 use toml_edit::Item;
 
@@ -15,9 +19,11 @@ pub const SPLIT_BRAIN_RISK: &str = "If a network fault separates running nodes, 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Setting {
     Timing,
+    TimingStep(TimingStep),
     QuorumPolicy,
     VirtualIp(String),
     OwnerProbe,
+    Backups,
     Directory(GroupSids),
     NoDirectory,
 }
@@ -41,10 +47,12 @@ pub const fn policy_label(policy: OnQuorumLoss) -> &'static str {
 impl Setting {
     pub(crate) fn form(&self, draft: &Draft) -> Result<EditForm> {
         match self {
-            Setting::Timing => Ok(timing_form(draft)),
+            Setting::Timing => Ok(timing::form(draft)),
+            Setting::TimingStep(_) => Ok(EditForm::default()),
             Setting::QuorumPolicy => Ok(policy_form(draft)),
             Setting::VirtualIp(name) => virtual_ip_form(draft, name),
             Setting::OwnerProbe => Ok(owner_probe::form(draft)),
+            Setting::Backups => Ok(backup::form(draft)),
             Setting::Directory(_) => Ok(directory::form(draft)),
             Setting::NoDirectory => Ok(EditForm::new(
                 "Turn off the sign-in with Active Directory".to_owned(),
@@ -53,13 +61,20 @@ impl Setting {
         }
     }
 
-    pub(crate) fn change(&self, draft: &mut Draft, input: &Filled) -> Result<()> {
+    pub(crate) fn change(
+        &self,
+        draft: &mut Draft,
+        input: &Filled,
+        random: u32,
+    ) -> Result<Vec<NewSecret>> {
         match self {
             Setting::NoDirectory => directory::remove(draft),
+            Setting::TimingStep(step) => timing::take_step(draft, *step)?,
             _ if !input.has_changes() => {}
-            Setting::Timing => change_timing(draft, input)?,
+            Setting::Timing => timing::change(draft, input)?,
             Setting::QuorumPolicy => {
                 tree::set(cluster(draft), "on_quorum_loss", input.toml("policy"));
+                timing::remove_plan(draft);
                 let note = match input.get("policy") == OnQuorumLoss::Serve.word() {
                     true => SPLIT_BRAIN_RISK,
                     false => {
@@ -70,80 +85,15 @@ impl Setting {
             }
             Setting::VirtualIp(name) => change_virtual_ip(draft, name, input)?,
             Setting::OwnerProbe => owner_probe::change(draft, input)?,
+            Setting::Backups => return backup::change(draft, input, random),
             Setting::Directory(found) => directory::change(draft, input, found)?,
         }
-        Ok(())
+        Ok(Vec::new())
     }
 }
 
 fn cluster<'a>(draft: &'a mut Draft<'_>) -> &'a mut Item {
     draft.document["cluster"].or_insert(toml_edit::table())
-}
-
-fn cluster_value(draft: &Draft, key: &str) -> String {
-    let table = draft.document.get("cluster");
-    table.map(|t| tree::text(t, key)).unwrap_or_default()
-}
-
-/// The name under which the file has the failover timeout, if it has one.
-fn timeout_key(draft: &Draft) -> Option<&'static str> {
-    let table = draft.document.get("cluster")?;
-    ["failover_timeout", "promise"]
-        .into_iter()
-        .find(|key| table.get(*key).is_some())
-}
-
-fn timing_form(draft: &Draft) -> EditForm {
-    let timing = Timing::from_word(&cluster_value(draft, "timing")).unwrap_or_default();
-    let choices = [Timing::Lan, Timing::Wan, Timing::Fast].map(|t| (t.word(), timing_label(t)));
-    // A timeout that only repeats the default must follow a new timing.
-    let raised = timeout_key(draft)
-        .map(|key| cluster_value(draft, key))
-        .filter(|text| parse_duration(text).ok() != Some(timing.failover_timeout()));
-    let fields = vec![
-        Field::new("timing", "Type of machine", Input::choice(choices))
-            .value(timing.word())
-            .help("Physical machines fail over in about 0.3 s, or sooner on one switch, unless you set a timeout below. Virtual machines get about 2 s, so that a short pause for a snapshot or a live migration does not move the virtual IP. After a change, you restart the agent on each node in turn.")
-            .keys(&["cluster.timing"])
-            .required(true),
-        Field::new("failover_timeout", "Failover timeout (optional)", Input::Text)
-            .value(raised.unwrap_or_default())
-            .help("Enter up to 10s if the machines pause for longer. A node can pause for about half of this time, and a failover takes all of it. A new timeout needs no restart.")
-            .keys(&["cluster.failover_timeout", "cluster.promise"]),
-    ];
-    let mut form = EditForm::new("Change the timing".to_owned(), fields);
-    if draft.config.on_quorum_loss == OnQuorumLoss::Serve {
-        form.notes.push("Serving without quorum needs the same timing on all nodes at all times. Set the quorum policy to \"Stop serving\" first, and set it back when the timing change is complete.".to_owned());
-    }
-    form
-}
-
-fn change_timing(draft: &mut Draft, input: &Filled) -> Result<()> {
-    if draft.config.on_quorum_loss == OnQuorumLoss::Serve {
-        return Err(Place::Form.error("the timing cannot change under the current quorum policy"));
-    }
-    let timing = Timing::from_word(input.get("timing")).unwrap_or_default();
-    let key = timeout_key(draft);
-    let timeout = match input.get("failover_timeout") {
-        // Removing the key would keep the running value.
-        "" => key.map(|_| format_duration(timing.failover_timeout())),
-        text if parse_duration(text).is_ok() => Some(text.to_owned()),
-        _ => {
-            return Err(
-                Place::Field("failover_timeout").error("enter a duration with a unit, such as 5s")
-            );
-        }
-    };
-    if input.is_changed("timing") {
-        tree::set(cluster(draft), "timing", input.toml("timing"));
-    }
-    tree::set(
-        cluster(draft),
-        key.unwrap_or("failover_timeout"),
-        timeout.map(Into::into),
-    );
-    draft.notes.push("The cluster keeps serving, and the nodes adopt the new failover timeout within seconds. The Settings page then shows what remains to be done.".to_owned());
-    Ok(())
 }
 
 fn policy_form(draft: &Draft) -> EditForm {
@@ -205,7 +155,7 @@ fn change_virtual_ip(draft: &mut Draft, name: &str, input: &Filled) -> Result<()
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{FILE, Job, Members, Values};
+    use crate::{FILE, Job, Members, Place, Values};
     use ha_config::{ClusterFile, parse_cluster};
     use ha_core::model::TimingSettings;
 
@@ -259,10 +209,45 @@ mod tests {
             assert_eq!(refused, Some(Place::Field("failover_timeout")), "{value}");
         }
         let serves = "cluster.on_quorum_loss = 'serve'";
-        assert_eq!(
-            edit(serves, Setting::Timing, "timing", "wan").err(),
-            Some(Place::Form)
+        let refused = edit(serves, Setting::Timing, "failover_timeout", "11s").err();
+        assert_eq!(refused, Some(Place::Field("failover_timeout")));
+    }
+
+    #[test]
+    fn under_serve_the_timing_changes_in_three_edits() {
+        use OnQuorumLoss::{Serve, Stop};
+        let mut text = format!("[cluster]\non_quorum_loss = 'serve'\npromise = '5s'\n{VIP}");
+        let chosen = [("timing", "wan"), ("failover_timeout", "")];
+        let mut values = Values::from(chosen.map(|(k, v)| (k.to_owned(), v.to_owned())));
+        let upgrading = Members::default().at_version(4);
+        assert!(
+            Job::ChangeSetting(Setting::Timing)
+                .edit(&text, &upgrading, &values, 0)
+                .is_err()
         );
+        for (setting, policy, timing, timeout_secs) in [
+            (Setting::Timing, Stop, None, 5),
+            (
+                Setting::TimingStep(TimingStep::Apply),
+                Stop,
+                Some(Timing::Wan),
+                2,
+            ),
+            (
+                Setting::TimingStep(TimingStep::End(Serve)),
+                Serve,
+                Some(Timing::Wan),
+                2,
+            ),
+        ] {
+            let edited = Job::ChangeSetting(setting).edit(&text, &Members::default(), &values, 0);
+            text = edited.unwrap().text;
+            values.clear();
+            let file = parse_cluster(FILE, &text).unwrap();
+            assert_eq!((file.config.on_quorum_loss, file.timing), (policy, timing));
+            assert_eq!(file.failover_timeout.unwrap().as_secs(), timeout_secs);
+            assert_eq!(file.config.planned_timing.is_some(), policy == Stop);
+        }
     }
 
     #[test]

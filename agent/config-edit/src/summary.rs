@@ -38,6 +38,10 @@ pub fn of(
         Job::ChangeSetting(Setting::NoDirectory) => {
             lines.push("- the sign-in with Active Directory".to_owned())
         }
+        Job::ChangeSetting(Setting::Backups) => {
+            let others = fields.filter(|f| f.name != channel::REPEATED_PASSPHRASE);
+            lines.extend(others.filter_map(|f| change(f, input)));
+        }
         Job::RemoveChannel(name) => lines.push(format!("- alert channel {name}")),
         Job::ChangeService(_) | Job::AddPorts(_) | Job::RemovePorts(_) => {
             let others = fields.filter(|f| f.name != "ports");

@@ -28,6 +28,7 @@ pub use direct::{direct_line, direct_owner_problem};
 pub use display_names::DISPLAY_NAME_MAX;
 pub use survivors::leaving_serve_problems;
 
+use crate::backup_schedule::{self, RawBackupSchedule};
 use crate::bounded_list::BoundedList;
 use crate::document::{Leaf, leaves};
 use crate::problems::{Checker, Problems};
@@ -94,6 +95,8 @@ pub(crate) struct RawCluster {
     owner_probe: Option<RawOwnerProbe>,
     /// Sign-in with Active Directory.
     directory: Option<RawDirectory>,
+    /// Scheduled backups on every node.
+    backup: Option<RawBackupSchedule>,
     /// Up to 1024 sets of ports, with 4096 ports and ranges in total.
     #[serde(default)]
     frontend: BoundedList<RawFrontend, FRONTENDS_MAX>,
@@ -234,6 +237,10 @@ pub fn parse_cluster(file: &str, text: &str) -> Result<ClusterFile, Problems> {
         .directory
         .as_ref()
         .map(|d| Box::new(directory::parse(&mut checker, d)));
+    let backup = raw
+        .backup
+        .as_ref()
+        .map(|b| Box::new(backup_schedule::parse(&mut checker, b)));
     let display_names = Box::new(display_names::parse(&mut checker, &raw));
     let (global, timing, failover_timeout) =
         cluster::parse(&mut checker, raw.cluster.unwrap_or_default());
@@ -250,6 +257,7 @@ pub fn parse_cluster(file: &str, text: &str) -> Result<ClusterFile, Problems> {
         display_names,
         owner_probe,
         directory,
+        backup,
         ..global
     };
     frontend::check_http_mode(&mut checker, &raw.frontend, &raw.backend, &config);

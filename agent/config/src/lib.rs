@@ -10,6 +10,7 @@
 mod address_faults;
 pub mod agent_file;
 mod backend_notes;
+mod backup_schedule;
 mod bounded_list;
 pub mod cluster_file;
 mod defaults;

@@ -5,6 +5,7 @@
 
 mod access;
 mod backend;
+mod backup;
 pub mod check;
 pub mod diff;
 pub mod directory;
@@ -36,6 +37,7 @@ pub use backend::{
     Backend, Balance, BindingMode, CERTIFICATE_DAYS_MAX, CertificateRule, HashKey, OnDown, OnUp,
     Persistence, Pin, SendProxy, Source,
 };
+pub use backup::{BackupSchedule, PASSPHRASE_MIN};
 pub use check::{AgentCheck, Check, SeenBy};
 pub use display_names::{DisplayNames, Naming};
 pub use floating::{Floating, LocalPorts, OnAllDown};
@@ -86,9 +88,15 @@ pub struct ClusterConfig {
     pub voter_timeout: Option<Duration>,
     pub on_quorum_loss: OnQuorumLoss,
     pub on_move: OnMove,
+    /// The goal of a timing change for which `on_quorum_loss = "serve"` is suspended. It affects no
+    /// timer: it lets any node continue the guided change, and warn until that is complete.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub planned_timing: Option<Box<TimingSettings>>,
     pub owner_probe: Option<Box<OwnerProbe>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub directory: Option<Box<directory::Directory>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backup: Option<Box<BackupSchedule>>,
     pub hooks: Vec<Hook>,
     #[serde(rename = "whens")]
     pub triggers: Vec<Trigger>,

@@ -6,6 +6,7 @@
 
 use crate::{TrustError, random};
 use argon2::{Algorithm, Argon2, Params, Version};
+use ha_core::model::PASSPHRASE_MIN;
 use ha_os::text::{self, Encoding, ReadError};
 use ring::aead;
 use std::fs::File;
@@ -27,8 +28,6 @@ const COST_MAX: KdfCost = KdfCost {
 };
 const SALT: usize = 16;
 const HEADER_LEN: usize = MAGIC.len() + 1 + 8 + SALT + aead::NONCE_LEN;
-/// The shortest passphrase, in characters. Shorter ones can be guessed at any cost.
-pub const LETTERS_MIN: usize = 12;
 const FILE_MAX: usize = 16 << 20;
 
 /// Why a passphrase or another secret could not be read.
@@ -47,7 +46,7 @@ pub enum InputError {
 /// Why a backup could not be encrypted or decrypted.
 #[derive(Debug, thiserror::Error)]
 pub enum CipherError {
-    #[error("the passphrase is too short: use at least {LETTERS_MIN} characters")]
+    #[error("the passphrase is too short: use at least {PASSPHRASE_MIN} characters")]
     ShortPassphrase,
     #[error(transparent)]
     Random(TrustError),
@@ -166,9 +165,9 @@ pub fn prompt_hidden(question: &str) -> Result<Zeroizing<String>, InputError> {
 /// Checks a new passphrase.
 ///
 /// # Errors
-/// Fails if it has fewer than [`LETTERS_MIN`] characters.
+/// Fails if it has fewer than [`PASSPHRASE_MIN`] characters.
 pub fn check_length(passphrase: &str) -> Result<(), CipherError> {
-    if passphrase.chars().count() < LETTERS_MIN {
+    if passphrase.chars().count() < PASSPHRASE_MIN {
         return Err(CipherError::ShortPassphrase);
     }
     Ok(())

@@ -231,11 +231,15 @@ fn hook_notes(facts: &Facts, new: &ClusterConfig) -> Vec<String> {
 /// Lists secrets that are referenced but not set.
 fn secret_notes(facts: &Facts, new: &ClusterConfig) -> Vec<String> {
     let notifies = new.notifies.iter();
-    let named = notifies.flat_map(|n| n.secrets().map(move |secret| (&n.name, secret)));
+    let named = notifies.flat_map(|n| {
+        n.secrets()
+            .map(move |secret| (format!("notification channel {}", n.name), secret))
+    });
+    let named = named.chain(new.backup.iter().map(|b| ("backup".to_owned(), &b.secret)));
     let missing = named.filter(|(_, secret)| !facts.trust.secrets.contains_key(*secret));
     missing
         .map(|(name, secret)| {
-            format!("notification channel {name}: secret {secret} is not set: run `ha-cli secret set {secret}`")
+            format!("{name}: secret {secret} is not set: run `ha-cli secret set {secret}`")
         })
         .collect()
 }

@@ -289,6 +289,14 @@ mod tests {
         assert_eq!((found, at(5)), (Some(("directory".to_owned(), 1)), None));
     }
 
+    #[test]
+    fn a_backup_schedule_is_refused_until_version_5_is_active() {
+        let text = "[backup]\nsecret = 'b'";
+        let at = |version| problem("c", text, &parsed(text), RecordVersion(version));
+        let found = at(4).map(|problem| (problem.key, problem.line));
+        assert_eq!((found, at(5)), (Some(("backup".to_owned(), 1)), None));
+    }
+
     /// The file with the defaults of the versions before 5.
     fn parsed(text: &str) -> ClusterConfig {
         let mut config = ha_config::parse_cluster("c", text).unwrap().config;

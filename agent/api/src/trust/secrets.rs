@@ -138,7 +138,11 @@ fn require_cluster_key(cx: &Context) -> Result<(), String> {
 fn used_by(config: &ClusterConfig, name: &str) -> Vec<String> {
     let notifies = config.notifies.iter();
     let using = notifies.filter(|n| n.secrets().any(|secret| secret == name));
-    using.map(|n| format!("notify {}", n.name)).collect()
+    let mut users = Vec::from_iter(using.map(|n| format!("notify {}", n.name)));
+    if config.backup.as_ref().is_some_and(|b| b.secret == name) {
+        users.push("backup".to_owned());
+    }
+    users
 }
 
 #[cfg(test)]

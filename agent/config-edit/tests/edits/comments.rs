@@ -81,8 +81,11 @@ fn inputs(job: &Job) -> &'static [&'static str] {
         Job::AddChannel(_) => &["url=https://h/a"],
         Job::ChangeChannel(_) => &["to=c@example.org", "severity=crit", "mailer=other"],
         Job::ChangeSetting(Setting::Timing) => &["timing=wan"],
+        Job::ChangeSetting(Setting::TimingStep(_)) => &[],
         Job::ChangeSetting(Setting::QuorumPolicy) => &["policy=serve"],
         Job::ChangeSetting(Setting::VirtualIp(_)) => &["address=10.0.0.101", "routed=1"],
+        // The module `backup` tests this.
+        Job::ChangeSetting(Setting::Backups) => &[],
         // The probe needs a routed virtual IP, which excludes the quorum policy above.
         Job::ChangeSetting(Setting::OwnerProbe) => &[],
         // The module `directory` tests these.

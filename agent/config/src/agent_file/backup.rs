@@ -1,34 +1,37 @@
-//! `[backup]`: scheduled backups that this node writes.
+//! `[backup]`: where this node writes scheduled backups, and its own schedule.
 
 use super::platform::{is_absolute, path_remedy};
+use crate::backup_schedule::{self, RawBackupSchedule};
 use crate::problems::Checker;
 use crate::units::ConfigDuration;
-use crate::values::{NAME_REMEDY, is_name};
-use ha_core::control::backups::BackupSchedule;
+use ha_core::model::BackupSchedule;
 use serde::Deserialize;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 use toml::Spanned;
-
-const DAY: Duration = Duration::from_secs(86_400);
-/// Each backup takes some CPU time and 64 MiB of memory.
-const EVERY_MIN: Duration = Duration::from_secs(60);
-const KEEP: u16 = 14;
-const KEEP_MAX: u16 = 1000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BackupConfig {
     pub directory: PathBuf,
-    pub schedule: BackupSchedule,
-    /// The name of the secret that holds the passphrase.
-    pub secret: String,
+    /// Replaces the cluster's schedule on this node.
+    pub schedule: Option<BackupSchedule>,
+}
+
+impl BackupConfig {
+    /// The settings of a node without the table.
+    pub fn default_in(data_dir: &Path) -> BackupConfig {
+        BackupConfig {
+            directory: data_dir.join("backups"),
+            schedule: None,
+        }
+    }
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RawBackup {
-    /// Name of the secret that holds the passphrase.
-    secret: Spanned<String>,
+    /// Name of the secret that holds the passphrase. With it, this table replaces the cluster's
+    /// schedule. `every` and `keep` need it.
+    secret: Option<Spanned<String>>,
     /// Absolute path. Default: `backups` in `data_dir`.
     directory: Option<Spanned<PathBuf>>,
     /// Interval, from 1m. Default: `"1d"`.
@@ -42,49 +45,30 @@ pub(crate) fn parse(
     raw: Option<&Spanned<RawBackup>>,
     data_dir: &Path,
 ) -> Option<BackupConfig> {
-    let raw = raw?.get_ref();
-    let secret = raw.secret.get_ref();
-    if !is_name(secret) {
-        let found = format!("{secret:?}");
-        checker.problem(raw.secret.span().start, "backup.secret", found, NAME_REMEDY);
+    let table = raw?;
+    let raw = table.get_ref();
+    let mut config = BackupConfig::default_in(data_dir);
+    if let Some(secret) = raw.secret.clone() {
+        let own = RawBackupSchedule {
+            secret,
+            every: raw.every.clone(),
+            keep: raw.keep.clone(),
+        };
+        config.schedule = Some(backup_schedule::parse(checker, &own));
+    } else if raw.every.is_some() || raw.keep.is_some() || raw.directory.is_none() {
+        let remedy = "name the secret that holds the passphrase, or set only `directory` to follow the cluster's schedule";
+        checker.problem(table.span().start, "backup.secret", "nothing", remedy);
     }
-    let directory = match &raw.directory {
-        None => data_dir.join("backups"),
-        Some(directory) => {
-            let path = directory.get_ref();
-            if !is_absolute(path) {
-                let remedy = path_remedy("/var/backups/ha-agent", "backups");
-                let at = directory.span().start;
-                checker.problem(at, "backup.directory", format!("{path:?}"), remedy);
-            }
-            path.clone()
+    if let Some(directory) = &raw.directory {
+        let path = directory.get_ref();
+        if !is_absolute(path) {
+            let remedy = path_remedy("/var/backups/ha-agent", "backups");
+            let at = directory.span().start;
+            checker.problem(at, "backup.directory", format!("{path:?}"), remedy);
         }
-    };
-    let every = raw.every.as_ref().map_or(DAY, |every| {
-        let found = every.get_ref().0;
-        if found < EVERY_MIN {
-            let remedy = "use 1m to 24d; 1d is recommended";
-            let at = every.span().start;
-            checker.problem(at, "backup.every", format!("{found:?}"), remedy);
-        }
-        found
-    });
-    let keep = raw.keep.as_ref().map_or(KEEP, |keep| {
-        let found = *keep.get_ref();
-        if !(1..=KEEP_MAX).contains(&found) {
-            let remedy = format!("use 1 to {KEEP_MAX}");
-            checker.problem(keep.span().start, "backup.keep", found, remedy);
-        }
-        found
-    });
-    Some(BackupConfig {
-        directory,
-        schedule: BackupSchedule {
-            every,
-            keep: usize::from(keep),
-        },
-        secret: secret.clone(),
-    })
+        config.directory.clone_from(path);
+    }
+    Some(config)
 }
 
 #[cfg(test)]
@@ -104,9 +88,12 @@ mod tests {
         assert_eq!(read(""), Ok(None));
         let default = read("backup = { secret = \"backup\" }").unwrap().unwrap();
         assert_eq!(default.directory, Path::new("/var/lib/ha-agent/backups"));
-        assert_eq!((default.schedule.every, default.schedule.keep), (DAY, 14));
+        let schedule = default.schedule.unwrap();
+        assert_eq!((schedule.every.as_secs(), schedule.keep), (86_400, 14));
+        let follower = read("backup = { directory = '/srv' }").unwrap().unwrap();
+        assert_eq!(follower.schedule, None);
         let table = "[backup]\nsecret = \"b\"\ndirectory = \"/srv\"\nevery = \"1h\"\nkeep = 2";
-        assert_eq!(read(table).unwrap().unwrap().schedule.keep, 2);
+        assert_eq!(read(table).unwrap().unwrap().schedule.unwrap().keep, 2);
         let wrong = "[backup]\nsecret = \"a b\"\ndirectory = \"srv\"\nevery = \"1s\"\nkeep = 0";
         let message = read(wrong).unwrap_err();
         for key in [

@@ -1,17 +1,10 @@
 //! Scheduled backups: when one is due, which files to delete, and when to warn.
 
 use crate::base::time::{Timestamp, format_duration};
-use std::time::Duration;
+use crate::model::BackupSchedule;
 
 /// Suffix of scheduled backups. Other files in the directory are never touched.
 const SUFFIX: &str = ".ha-backup";
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct BackupSchedule {
-    pub every: Duration,
-    /// Number of backups to retain. At least one is always retained.
-    pub keep: usize,
-}
 
 /// The file name for a backup taken at `made`, such as `site-20270115T080000000Z.ha-backup`.
 pub fn name(cluster: &str, made: Timestamp) -> String {
@@ -43,7 +36,7 @@ impl BackupSchedule {
             .filter_map(|n| Some((timestamp_of(n)?, n.as_str())));
         let mut ours: Vec<_> = ours.collect();
         ours.sort_unstable();
-        let gone = ours.len().saturating_sub(self.keep.max(1));
+        let gone = ours.len().saturating_sub(self.keep.max(1).into());
         ours.into_iter().take(gone).map(|(_, name)| name).collect()
     }
 
@@ -77,11 +70,13 @@ impl BackupSchedule {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::time::Duration;
 
     const DAY: Duration = Duration::from_secs(86_400);
     const DAILY: BackupSchedule = BackupSchedule {
         every: DAY,
         keep: 3,
+        secret: String::new(),
     };
 
     #[test]

@@ -13,8 +13,8 @@ use ha_core::model::{
     NotifyChannel, OnDown, OnUp, Persistence, Pin, PortRange, Protocol, Rate, SeenBy, SendProxy,
     Server, ServerName, SessionLog, Source, Trigger, VirtualIp,
 };
+use ha_core::model::{BackupSchedule, OwnerProbe, OwnerProbeProtocol, Routing, TimingSettings};
 use ha_core::model::{DisplayNames, Floating, LocalPorts, Naming, OnAllDown, OnMove, OnQuorumLoss};
-use ha_core::model::{OwnerProbe, OwnerProbeProtocol, Routing};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -39,9 +39,12 @@ structs! {
         [3] on_quorum_loss: OnQuorumLoss,
         [4] display_names: Box<DisplayNames>,
         [5] on_move: OnMove,
+        [5] planned_timing: Option<Box<TimingSettings>>,
         [5] owner_probe: Option<Box<OwnerProbe>>,
         [5] directory: Option<Box<Directory>>,
+        [5] backup: Option<Box<BackupSchedule>>,
     }
+    BackupSchedule { every: Duration, keep: u16, secret: String }
     OwnerProbe { port: u16, protocol: OwnerProbeProtocol, allow: Vec<Network> }
     DisplayNames {
         frontends: BTreeMap<String, Naming>,

@@ -260,12 +260,21 @@ pub(super) fn config(at: RecordVersion) -> ClusterConfig {
         bindings_max: 100_000,
         certificate_lifetime: CERTIFICATE_LIFETIME,
         voter_timeout: Some(MINUTE),
+        planned_timing: (at >= RecordVersion(5))
+            .then(|| Box::new(ha_core::model::Timing::Wan.into())),
         on_move: if at >= RecordVersion(5) {
             OnMove::Reset
         } else {
             OnMove::Finish
         },
         directory: (at >= RecordVersion(5)).then(sign_in::directory),
+        backup: (at >= RecordVersion(5)).then(|| {
+            Box::new(ha_core::model::BackupSchedule {
+                every: Duration::from_secs(3600),
+                keep: 24,
+                secret: "backup".to_owned(),
+            })
+        }),
         owner_probe: (at >= RecordVersion(5)).then(|| {
             Box::new(OwnerProbe {
                 port: 7401,

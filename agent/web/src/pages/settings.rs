@@ -28,14 +28,14 @@ pub async fn show(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
 }
 
 pub async fn help(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
-    let frame = request.caller.frame("Help", "/settings");
+    let frame = request.caller.frame("Help", "/help");
     Ok(response::page(
         StatusCode::OK,
         crate::view::help::help(frame),
     ))
 }
 
-fn or_reason<T>(result: Result<T, Status>) -> Result<Result<T, String>, Status> {
+pub(super) fn or_reason<T>(result: Result<T, Status>) -> Result<Result<T, String>, Status> {
     match result {
         Err(error) if is_access_denied(&error) => Err(error),
         other => Ok(other.map_err(|error| error.message().to_owned())),
@@ -43,7 +43,7 @@ fn or_reason<T>(result: Result<T, Status>) -> Result<Result<T, String>, Status> 
 }
 
 /// The agent writes the running timing into the text of the active version.
-async fn policies(request: &PageRequest<'_>, version: u64) -> Result<Policies, Status> {
+pub(super) async fn policies(request: &PageRequest<'_>, version: u64) -> Result<Policies, Status> {
     let text = configuration::stored(request, version).await?.text;
     let file = offload(move || ha_config::parse_cluster(ha_config_edit::FILE, &text).ok()).await?;
     let file = file.ok_or_else(|| {
@@ -53,8 +53,10 @@ async fn policies(request: &PageRequest<'_>, version: u64) -> Result<Policies, S
     })?;
     Ok(Policies {
         timing: TimingSettings::from(Timing::default()).with(file.timing, file.failover_timeout),
+        planned_timing: file.config.planned_timing.map(|planned| *planned),
         on_quorum_loss: file.config.on_quorum_loss,
         owner_probe: file.config.owner_probe,
+        backup: file.config.backup,
         directory: file.config.directory,
     })
 }

@@ -1,18 +1,17 @@
 //! The Settings page.
 
 use super::edit::{allows, sentence};
-use super::scene::node_link;
 use super::{Frame, certificate, directory, page, prose};
 use crate::form::encoded;
-use ha_config_edit::{SPLIT_BRAIN_RISK, policy_label, timing_label};
+use ha_config_edit::{SPLIT_BRAIN_RISK, interval_label, policy_label, timing_label};
 use ha_core::base::time::format_duration;
 use ha_core::model::directory::Directory;
-use ha_core::model::{OnQuorumLoss, OwnerProbe, TimingSettings};
+use ha_core::model::{BackupSchedule, OnQuorumLoss, OwnerProbe, TimingSettings};
 use ha_core::state::trust::Access;
-use ha_proto::control::{StatusReply, TimingProgress, WebUiStatusReply};
+use ha_proto::control::{StatusReply, WebUiStatusReply};
 use maud::{Markup, html};
 
-const LINKS: [(&str, &str, &str, Access); 4] = [
+const LINKS: [(&str, &str, &str, Access); 3] = [
     (
         "/configuration",
         "Configuration",
@@ -31,18 +30,14 @@ const LINKS: [(&str, &str, &str, Access); 4] = [
         "Who changed what, and when",
         Access::Viewer,
     ),
-    (
-        "/help",
-        "Help",
-        "States, buttons and the manual",
-        Access::Viewer,
-    ),
 ];
 
 pub struct Policies {
     pub timing: TimingSettings,
+    pub planned_timing: Option<TimingSettings>,
     pub on_quorum_loss: OnQuorumLoss,
     pub owner_probe: Option<Box<OwnerProbe>>,
+    pub backup: Option<Box<BackupSchedule>>,
     pub directory: Option<Box<Directory>>,
 }
 
@@ -76,13 +71,16 @@ pub fn settings(
                     section.card #timing {
                         div.head { h2 { "Timing" } (change("/edit/timing", "the timing")) }
                         (timing(policies.timing))
-                        div #progress role="status" hidden[status.timing_change.is_none()] {
-                            @if let Some(progress) = &status.timing_change { (remaining(progress, &status.holder)) }
+                        @if status.timing_change.is_some() || policies.planned_timing.is_some() {
+                            p.note { "The timing change is incomplete. " a href="/settings/timing" { "Show the remaining steps" } }
                         }
                     }
                     section.card #policy {
                         div.head { h2 { "Quorum policy" } (change("/edit/quorum", "the quorum policy")) }
                         (policy(policies.on_quorum_loss))
+                        @if policies.planned_timing.is_some() {
+                            p.note { "This policy applies only until the " a href="/settings/timing" { "timing change" } " is complete." }
+                        }
                         @for pending in status.conditions.iter().filter(|c| c.kind == "stop-pending") {
                             p.note { (prose(&sentence(&pending.text))) }
                         }
@@ -111,6 +109,10 @@ pub fn settings(
                         (owner_probe(policies.owner_probe.as_deref()))
                     }
                 }
+                section.card #backups {
+                    div.head { h2 { "Scheduled backups" } (change("/edit/backups", "the scheduled backups")) }
+                    (backups(policies.backup.as_deref()))
+                }
                 section.card #directory {
                     h2 { "Active Directory" }
                     (directory::summary(policies.directory.as_deref(), may_change))
@@ -125,9 +127,21 @@ pub fn settings(
             }
         }
     };
-    let is_changing = status.timing_change.is_some() && policies.is_ok();
-    let poll = if is_changing { "/settings" } else { "" };
-    page(Frame { poll, ..frame }, main)
+    page(frame, main)
+}
+
+fn backups(schedule: Option<&BackupSchedule>) -> Markup {
+    html! {
+        @if let Some(schedule) = schedule {
+            p {
+                strong { (interval_label(schedule)) }
+                span.line { "Each node keeps the last " (schedule.keep) "." }
+            }
+        } @else {
+            p { strong { "Off" } }
+        }
+        p.quiet { "A backup rebuilds the cluster after the loss of all nodes. A node with a schedule in its " code { "agent.toml" } " follows that instead." }
+    }
 }
 
 fn owner_probe(probe: Option<&OwnerProbe>) -> Markup {
@@ -151,28 +165,6 @@ fn timing(settings: TimingSettings) -> Markup {
         p.quiet {
             "If the VIP owner loses power, another node takes over after about " (format_duration(settings.failover_timeout))
             ". A pause of half that time, such as for a snapshot of a virtual machine, can also cause a failover."
-        }
-    }
-}
-
-fn remaining(progress: &TimingProgress, owner: &str) -> Markup {
-    let mut restarts = Vec::from_iter(&progress.to_restart);
-    restarts.sort_by_key(|name| name.as_str() == owner);
-    html! {
-        div.note {
-            p { strong { "The timing change is not complete." } }
-            @if !progress.unconfirmed.is_empty() {
-                p { "The cluster is waiting for " (progress.unconfirmed.join(", ")) " to confirm it. If this lasts, check the agent there, or remove a lost node." }
-            } @else if restarts.is_empty() {
-                p { "The nodes are storing it." }
-            } @else {
-                p { "Restart the agent on these nodes, in this order. Each time, wait until the node has left the list." }
-                ol.steps { @for name in restarts { li {
-                    (node_link(name))
-                    @if name.as_str() == owner { " owns the virtual IP, so its restart can interrupt open connections. Patch it first to let them finish." }
-                } } }
-                p { "Run " code { "Restart-Service ha-agent" } " on Windows, or " code { "systemctl restart ha-agent" } " on Linux. Until then, a failover can take as long as with the slower timing." }
-            }
         }
     }
 }

@@ -24,14 +24,14 @@ pub fn tools(frame: Frame<'_>, node: &str, backup: Fields<'_>, drills: &[StoredR
         div.cards.tools {
             section.card #backup {
                 h2 { "Backup" }
-                p { "An encrypted file from which " code { "ha-agent restore" } " rebuilds a lost cluster. It contains the cluster's CA private key, so store it securely." }
+                p { "An encrypted file from which " code { "ha-agent setup --restore" } " rebuilds a lost cluster. It contains the cluster's CA private key, so store it securely." }
                 (requires(Access::Admin, html! {
                     form.ask method="post" action="/tools/backup" {
                         (hidden("token", frame.token))
                         (backup.form_errors())
                         (backup.password("passphrase", "Passphrase", "At least 12 characters. Nobody can restore the backup without it.", "new-password"))
                         (backup.password("repeat", "Repeat the passphrase", "", "new-password"))
-                        p.buttons { button.go { "Download backup" } }
+                        p.buttons { button.go { "Download backup" } a.button href="/edit/backups" { "Schedule backups" } }
                     }
                 }))
             }

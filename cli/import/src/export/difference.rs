@@ -42,6 +42,7 @@ const SERVER_KEYS: &str =
 /// What HAProxy does without a setting.
 fn effect_of(key: &str) -> &'static str {
     match key {
+        "backup" => "HAProxy writes no backups",
         "backup_server" => {
             "HAProxy uses it for pinned clients, and for others only when all active servers are down"
         }

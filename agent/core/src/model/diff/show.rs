@@ -28,8 +28,10 @@ show! {
     String: |s| format!("{s:?}");
     bool: |b| b.to_string();
     OnQuorumLoss: |policy| policy.word().to_owned();
+    Box<TimingSettings>: |s| format!("{} (failover timeout {})", s.timing.word(), s.failover_timeout.show());
     OnMove: |policy| policy.word().to_owned();
     Box<OwnerProbe>: |p| format!("{} on port {} for {}", p.protocol.word(), p.port, p.allow.show());
+    Box<BackupSchedule>: |b| format!("every {}, keep {}, secret {}", b.every.show(), b.keep, b.secret);
     u8: |n| n.to_string();
     u16: |n| n.to_string();
     u32: |n| n.to_string();

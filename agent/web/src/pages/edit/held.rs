@@ -3,7 +3,7 @@
 
 use crate::form::Form;
 use crate::request::PageRequest;
-use ha_config_edit::{PROXY_PASSWORD, SECRET_FIELDS};
+use ha_config_edit::{PROXY_PASSWORD, REPEATED_PASSPHRASE, SECRET_FIELDS};
 use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
 use std::collections::VecDeque;
@@ -31,6 +31,7 @@ fn all() -> MutexGuard<'static, VecDeque<Held>> {
 pub fn field(name: &str) -> &'static str {
     match name {
         PROXY_PASSWORD => "held.proxy",
+        REPEATED_PASSPHRASE => "held.repeat",
         _ => "held",
     }
 }

@@ -28,6 +28,7 @@ pub fn job(object: &str, query: &Form) -> Result<Job, Status> {
         "timing" => Job::ChangeSetting(Setting::Timing),
         "quorum" => Job::ChangeSetting(Setting::QuorumPolicy),
         "vip" => Job::ChangeSetting(Setting::VirtualIp(name)),
+        "backups" => Job::ChangeSetting(Setting::Backups),
         "probe" => Job::ChangeSetting(Setting::OwnerProbe),
         "directory" if is_removal => Job::ChangeSetting(Setting::NoDirectory),
         "directory" => Job::ChangeSetting(Setting::Directory(GroupSids::new())),

@@ -40,6 +40,17 @@ async fn settings_offers_what_the_role_allows() {
 }
 
 #[tokio::test]
+async fn a_backup_passphrase_is_never_sent_back() {
+    for (repeat, is_reviewed) in [("c2VjcmV0-phrase", true), ("c2VjcmV0-typo", false)] {
+        let agent = MockAgent::new();
+        let form = format!("version=1&every=1d&keep=3&passphrase=c2VjcmV0-phrase&repeat={repeat}");
+        let page = post(&agent, "/edit/backups", &form).await;
+        assert!(!page.contains("c2VjcmV0"), "{page}");
+        assert_eq!(was_called(&agent, "Diff"), is_reviewed, "{page}");
+    }
+}
+
+#[tokio::test]
 async fn a_private_key_is_never_sent_back() {
     const KEY: &str = "-----BEGIN+PRIVATE+KEY-----c2VjcmV0-----END+PRIVATE+KEY-----";
     const CHAIN: &str = "-----BEGIN+CERTIFICATE-----QUJD-----END+CERTIFICATE-----";
