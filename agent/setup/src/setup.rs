@@ -24,12 +24,14 @@ mod record;
 mod replacement;
 mod resolve;
 mod restarts;
+mod restore;
 mod routing;
 mod rsc;
 mod survey;
 mod system;
 mod terminal;
 mod timing;
+mod undefined;
 mod undo;
 mod unrecorded;
 mod web;
@@ -42,6 +44,8 @@ use node::{Membership, Node, Request};
 use plan::{Action, Plan, Step};
 use serde_json::{Value, json};
 use terminal::Terminal;
+
+const NEXT: &str = "next: `ha-cli token create` prints the command for another server, and `ha-cli status` shows the cluster";
 
 /// The result of a run, for people and for scripts.
 pub struct Report {
@@ -136,8 +140,14 @@ pub async fn run(options: Options, json: bool) -> Result<Report, SetupError> {
         "" => "none",
         owner => owner,
     };
+    let next = match &request.membership {
+        Membership::Restore { backup, .. } => {
+            restore::next_steps(&backup.facts, &node.config, &layout.config)
+        }
+        Membership::Create { .. } | Membership::Join { .. } => NEXT.to_owned(),
+    };
     let text = format!(
-        "{name} is set up and running in cluster {} (members: {}; VIP owner: {owner})\n\nnext: `ha-cli token create` prints the command for another server, and `ha-cli status` shows the cluster\n\n{}",
+        "{name} is set up and running in cluster {} (members: {}; VIP owner: {owner})\n\n{next}\n\n{}",
         status.cluster,
         status.nodes.len(),
         web.text()
@@ -175,7 +185,7 @@ fn summary(request: &Request, plan: &Plan) -> String {
 fn to_json(result: &str, request: &Request, node: &Node, plan: &Plan) -> Value {
     let cluster_toml = match &request.membership {
         Membership::Create { text, .. } => Some(text),
-        Membership::Join { .. } => None,
+        Membership::Join { .. } | Membership::Restore { .. } => None,
     };
     let steps: Vec<&str> = plan.steps.iter().map(|step| step.text.as_str()).collect();
     let files = plan.files();

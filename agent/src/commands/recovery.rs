@@ -46,7 +46,15 @@ pub async fn restore(args: RestoreArgs, output: Output) -> Result<(), BoxError> 
         timing,
         skip_preflight,
     } = args;
-    let agent = read_agent(&config)?;
+    let agent = read_agent(&config).map_err(|mut problems| {
+        if let (Ok(false), [problem]) = (config.try_exists(), problems.0.as_mut_slice()) {
+            problem.remedy = format!(
+                "run `ha-agent setup --restore {}`, which writes this file",
+                file.display()
+            );
+        }
+        problems
+    })?;
     Identity::check_unclaimed(&agent.data_dir)?;
     let encrypted = std::fs::read(&file).map_err(|e| format!("{}: {e}", file.display()))?;
     let describe = |e| format!("{}: {e}", file.display());

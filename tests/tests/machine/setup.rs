@@ -3,6 +3,7 @@
 
 mod guides;
 mod replacement;
+mod restore;
 mod walkthrough;
 
 use std::path::Path;

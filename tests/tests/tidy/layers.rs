@@ -42,7 +42,7 @@ const ALLOWED: &str = "
     agent/setup-migrate: ha-setup-bootstrap ha-core ha-node ha-os ha-format ha-node-store ha-trust
     agent/setup: ha-vip-kernel ha-setup-bootstrap ha-health-check ha-config ha-core ha-hook-files ha-node-host ha-vip-native \
         ha-os ha-vip-packet ha-config-profiles ha-proto ha-proxy ha-vip ha-node-transport ha-trust tokio tonic \
-        libc
+        ha-format ha-setup-migrate libc
     agent/vip-selftest: ha-health-check ha-core ha-vip-native ha-os ha-vip-packet ha-vip ha-setup socket2 tokio
     cli/import: ha-config ha-core
     cli: ha-config ha-core ha-config-edit ha-import ha-os ha-config-profiles ha-proto ha-admin-client ha-trust ha-version hyper tokio tonic

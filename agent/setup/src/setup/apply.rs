@@ -46,7 +46,7 @@ pub(super) struct Work<'a> {
 #[derive(Default)]
 struct Progress {
     undos: Vec<Undo>,
-    /// This run has begun to create or join the cluster.
+    /// This run has begun to create, join or restore the cluster.
     entered: bool,
     /// The agent has run, so the cluster may have made it a voter.
     started: bool,
@@ -166,9 +166,15 @@ impl Work<'_> {
                 progress.started = true;
             }
             Action::Wait => {
-                let created = matches!(self.request.membership, Membership::Create { .. });
+                let claims_vip = match &self.request.membership {
+                    Membership::Create { .. } => true,
+                    Membership::Restore { backup, .. } => {
+                        super::restore::always_has_owner(&backup.facts.config)
+                    }
+                    Membership::Join { .. } => false,
+                };
                 let can_own = self.is_linux() && self.node.config.vip_mode() != VipMode::None;
-                let owner_expected = created && progress.entered && can_own;
+                let owner_expected = claims_vip && progress.entered && can_own;
                 let own = self.request.listen.to_string();
                 let mut client = Client::new(&self.layout.data_dir, &own)?;
                 progress.status = tokio::select! {
@@ -217,6 +223,10 @@ impl Work<'_> {
                 let default = cluster.timing.unwrap_or_default().failover_timeout();
                 context.cluster = Some(&cluster.config);
                 context.failover_timeout = Some(cluster.failover_timeout.unwrap_or(default));
+            }
+            Membership::Restore { backup, timing } => {
+                context.cluster = Some(&backup.facts.config);
+                context.failover_timeout = Some(timing.failover_timeout);
             }
             Membership::Join { address, token } => {
                 context.member = Some(address);
@@ -289,6 +299,10 @@ impl Work<'_> {
                     None,
                 )
                 .await?;
+            }
+            Membership::Restore { backup, timing } => {
+                let backup = backup.as_ref().clone();
+                ha_setup_bootstrap::restore(config, backup, None, Some(timing.timing)).await?;
             }
             Membership::Join { address, token } => {
                 let check = (!self.skip_preflight).then_some(preflight::survivor::before_join as _);

@@ -35,6 +35,8 @@ pub enum SetupError {
     #[error(transparent)]
     Mode(#[from] ModeError),
     #[error(transparent)]
+    Restore(#[from] RestoreError),
+    #[error(transparent)]
     Replace(#[from] ReplaceError),
     #[error(transparent)]
     Preview(#[from] PreviewError),
@@ -180,6 +182,28 @@ pub enum ReplaceError {
     NotAllowed { name: String, listen: String },
     #[error("the cluster already knows {name}: repeat this command to plan its replacement")]
     Unplanned { name: String },
+}
+
+/// Why this node cannot restore a backup.
+#[derive(Debug, thiserror::Error)]
+pub enum RestoreError {
+    #[error("cannot read the backup {}: {why}", .path.display())]
+    Read { path: PathBuf, why: io::Error },
+    #[error(transparent)]
+    Passphrase(#[from] ha_trust::passphrase::InputError),
+    #[error("{}: {why}", .path.display())]
+    Open {
+        path: PathBuf,
+        why: ha_setup_migrate::BackupError,
+    },
+    #[error(
+        "the cluster was created from a profile: add `--profile {profile}`, so that this node gets the application's files and actions. Nothing was changed"
+    )]
+    NoProfile { profile: &'static str },
+    #[error(
+        "{name} was a witness: restore the backup on a server, and then join this machine. Nothing was changed"
+    )]
+    Witness { name: String },
 }
 
 /// Why no plan leads from the state of this machine to the requested node.

@@ -2,9 +2,10 @@
 
 use super::error::PlanError;
 use super::mode::Mode;
-use ha_config::{AgentConfig, parse_cluster};
+use ha_config::{AgentConfig, Problems, parse_cluster};
 use ha_config_profiles::{NodeTemplate, Platform};
-use ha_core::model::Role;
+use ha_core::model::{ClusterConfig, Role, TimingSettings};
+use ha_format::backup::Backup;
 use ha_proto::control::{JoinPreview, Predecessor};
 use ha_trust::token::Token;
 use std::collections::BTreeMap;
@@ -16,7 +17,8 @@ const ORIGIN: &str = "# `ha-agent setup` ";
 
 /// The options, completed by detection and by the user's answers.
 pub(super) struct Request {
-    /// What the cluster says about this join, or why it cannot. `None` if there is no join to make.
+    /// What the cluster says about this join, or why it cannot. For a restore, the backup says it.
+    /// `None` if there is neither to make.
     pub preview: Option<Result<JoinPreview, String>>,
     pub name: String,
     pub listen: SocketAddr,
@@ -40,6 +42,7 @@ impl Request {
             Membership::Create { source, text } => {
                 parse_cluster(source, text).is_ok_and(|file| file.config.has_routed_vip())
             }
+            Membership::Restore { backup, .. } => backup.facts.config.has_routed_vip(),
             Membership::Join { .. } => matches!(&self.preview, Some(Ok(preview)) if preview.routed),
         }
     }
@@ -55,6 +58,21 @@ pub(super) enum Membership {
         address: String,
         token: Token,
     },
+    Restore {
+        backup: Box<Backup>,
+        timing: TimingSettings,
+    },
+}
+
+impl Membership {
+    /// The cluster's configuration, which a joining node does not know yet.
+    pub(super) fn cluster(&self) -> Result<Option<ClusterConfig>, Problems> {
+        Ok(match self {
+            Membership::Create { source, text } => Some(parse_cluster(source, text)?.config),
+            Membership::Restore { backup, .. } => Some(ClusterConfig::clone(&backup.facts.config)),
+            Membership::Join { .. } => None,
+        })
+    }
 }
 
 /// Where the service keeps its files.
@@ -75,6 +93,9 @@ pub(super) struct Node {
 pub(super) fn describe(request: &Request, layout: &Layout) -> Result<Node, PlanError> {
     let origin = match &request.membership {
         Membership::Create { source, .. } => format!("created the cluster from {source}"),
+        Membership::Restore { backup, .. } => {
+            format!("restored the cluster from the backup of {}", backup.made)
+        }
         Membership::Join { token, .. } => {
             format!("joined the cluster with CA {}", token.authority.short())
         }

@@ -19,7 +19,8 @@ const VIP_MODES: [VipMode; 4] = [
 const EXAMPLES: &str = "Examples:
   ha-agent setup --profile paragon --virtual-ip 10.0.0.100/24        # on the first server
   ha-cli token create                                                # prints the next line
-  ha-agent setup --join 10.0.0.1:7400 --token TOKEN --profile paragon  # on each other server";
+  ha-agent setup --join 10.0.0.1:7400 --token TOKEN --profile paragon  # on each other server
+  ha-agent setup --restore FILE --profile paragon                    # after losing all servers";
 
 // No `Debug`, which would print the token.
 #[derive(clap::Args, Default)]
@@ -46,20 +47,31 @@ pub struct Options {
     #[arg(long, value_name = "PROTOCOL", value_parser = ["http", "tcp"], requires = "probe_allow", conflicts_with_all = ["join", "cluster"])]
     pub(super) probe_protocol: Option<String>,
     /// Whether the last running server keeps serving when the new cluster has lost quorum
-    /// [default: stop].
+    /// [default: ask; stop with --yes or without a terminal].
     #[arg(long, value_name = "POLICY", value_parser = ["stop", "serve"], conflicts_with_all = ["join", "cluster"])]
     pub(super) on_quorum_loss: Option<String>,
     /// Create a cluster from your own cluster.toml instead of a profile.
     #[arg(long, value_name = "FILE", conflicts_with = "join")]
     pub(super) cluster: Option<PathBuf>,
     /// The new cluster's timing: lan, fast, or wan for several sites and for virtual machines that
-    /// pause [default: the value in the --cluster file, else lan on Linux and wan on Windows].
+    /// pause [default: the value in the --cluster file or the backup, else wan on Windows and lan
+    /// on Linux, where setup proposes wan on a virtual machine].
     #[arg(long, value_parser = parse_timing, conflicts_with = "join")]
     pub(super) timing: Option<Timing>,
     /// Join the cluster of the member that has this `listen` address. A node with the name of a
     /// lost member replaces it, with its labels, role and servers.
     #[arg(long, value_name = "HOST:PORT")]
     pub(super) join: Option<String>,
+    /// Rebuild a lost cluster from this backup. Power off all its nodes first. A node with the name
+    /// of a lost member takes its labels and servers; files and actions come from --profile.
+    #[arg(long, value_name = "FILE", conflicts_with_all = [
+        "join", "replace", "role", "cluster", "virtual_ip", "routed", "probe_allow", "probe_port",
+        "probe_protocol", "on_quorum_loss", "failover_only", "web_allow", "web_port",
+    ])]
+    pub(super) restore: Option<PathBuf>,
+    /// Read the backup's passphrase from this file [default: HA_PASSPHRASE, else ask].
+    #[arg(long, value_name = "FILE", requires = "restore")]
+    pub(super) passphrase_file: Option<PathBuf>,
     /// With --yes, allow this node to replace the unreachable member that has its name.
     #[arg(long, requires = "join")]
     pub(super) replace: bool,
@@ -118,6 +130,11 @@ pub struct Options {
 }
 
 impl Options {
+    /// Whether the cluster gets a new configuration, which a join and a restore do not give it.
+    pub(super) fn creates_cluster(&self) -> bool {
+        self.join.is_none() && self.restore.is_none()
+    }
+
     pub(super) fn vip_mode(&self) -> Option<VipMode> {
         let word = self.vip_mode.as_deref()?;
         VIP_MODES.into_iter().find(|mode| mode.word() == word)

@@ -8,10 +8,10 @@ use super::error::{PlanError, SetupError};
 use super::firewall::{self, ClosedPorts, Reversible};
 use super::grants::{self, Access};
 use super::node::{self, Layout, Membership, Node, Request};
-use super::{replacement, restarts, rsc, timing};
+use super::{replacement, restarts, restore, rsc, timing};
 use ha_config::{AgentConfig, VipMode, parse_cluster};
 use ha_config_profiles::Platform;
-use ha_core::model::{PortRange, Role};
+use ha_core::model::{ClusterConfig, PortRange, Role};
 use ha_os::service::Status;
 use ha_vip_kernel::FirewallManager;
 use std::collections::BTreeMap;
@@ -113,7 +113,7 @@ pub(super) enum Action {
     /// Opens the port of the owner probe, if the cluster has one.
     OpenProbePort,
     Web(super::web::WebSetup),
-    /// Creates or joins the cluster.
+    /// Creates, joins or restores the cluster.
     Enter,
     Start,
     Wait,
@@ -180,6 +180,7 @@ pub(super) fn plan(
         plan.notes.extend(timing::note(&request.membership));
         plan.notes.extend(super::routing::note(request));
         plan.notes.extend(replacement::notes(request, &node.config));
+        plan.notes.extend(restore::notes(request, &node.config));
     }
     plan.notes.extend(restarts::notes(request, &node.config));
     let start = "start the service, and start it at every boot";
@@ -236,7 +237,7 @@ fn check_existing(node: &Node, layout: &Layout, machine: &Machine) -> Result<(),
     let remedy = if machine.has_node {
         "to change this node, edit that file and restart the agent; to change the cluster, use `ha-cli apply`"
     } else {
-        "move that file away, or use it with `ha-agent init`, `ha-agent join` or `ha-agent rejoin`"
+        "move that file away, or use it with `ha-agent init`, `ha-agent join`, `ha-agent restore` or `ha-agent rejoin`"
     };
     Err(PlanError::ConfiguredDifferently {
         path,
@@ -266,20 +267,33 @@ fn enter(request: &Request, config: &AgentConfig) -> Result<Step, PlanError> {
             Some(old) => replacement::step(old, config, address),
             None => format!("join the cluster through {address}"),
         },
+        Membership::Restore { backup, .. } => {
+            let cluster = &backup.facts.config;
+            check_own_address(config, cluster)?;
+            format!(
+                "restore the cluster {} from the backup of {}",
+                cluster.name, backup.made
+            )
+        }
         Membership::Create { source, text } => {
             let cluster = parse_cluster(source, text)
                 .map_err(PlanError::Cluster)?
                 .config;
             ha_config::check_new_addresses(source, text, None, &cluster)
                 .map_err(PlanError::Cluster)?;
-            if let Some(own) = config.conflicting_virtual_ips(&cluster.virtual_ips).first() {
-                return Err(PlanError::OwnAddress {
-                    virtual_ip: own.virtual_ip.to_string(),
-                    own: own.to_string(),
-                });
-            }
+            check_own_address(config, &cluster)?;
             format!("create the cluster {} from {source}", cluster.name)
         }
     };
     Ok(Step::new(what, Action::Enter))
+}
+
+fn check_own_address(config: &AgentConfig, cluster: &ClusterConfig) -> Result<(), PlanError> {
+    match config.conflicting_virtual_ips(&cluster.virtual_ips).first() {
+        None => Ok(()),
+        Some(own) => Err(PlanError::OwnAddress {
+            virtual_ip: own.virtual_ip.to_string(),
+            own: own.to_string(),
+        }),
+    }
 }

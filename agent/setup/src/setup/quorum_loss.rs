@@ -5,7 +5,12 @@ use super::options::Options;
 use super::terminal::Terminal;
 use ha_config::{Problems, parse_cluster};
 
-const QUESTION: &str = "Should the last running server keep serving if all others fail? A split network can then have the virtual IP on two servers [y/N]";
+const CHOICES: &str =
+    "A server that cannot reach the others does not know whether they have failed.
+  y: It keeps printing. If only the network between the servers has failed, two
+     of them can answer for the virtual IP, and print jobs can be lost.
+  n: It stops until the others are back. Two servers never answer at once.";
+const QUESTION: &str = "Should the last server keep printing if all the others fail? [y/N]";
 const TABLE: &str = "\n[cluster]\n";
 const SERVE: &str = "on_quorum_loss = \"serve\"             # with \"serve\", the last running server keeps serving\n";
 
@@ -22,7 +27,11 @@ pub(super) fn choose(
     let parsed = parse_cluster(source, &text);
     let serves = match &options.on_quorum_loss {
         Some(word) => word == "serve",
-        None => !options.yes && parsed.is_ok() && terminal.agrees(QUESTION),
+        None => {
+            !options.yes
+                && parsed.is_ok()
+                && terminal.decide(CHOICES, QUESTION, false) == Some(true)
+        }
     };
     if !serves {
         return Ok(membership);

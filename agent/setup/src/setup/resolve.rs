@@ -4,9 +4,9 @@ use super::error::{AddressError, OptionError, SetupError};
 use super::mode::{self, Mode, Server, Site};
 use super::node::{Layout, Membership, Request};
 use super::options::{CLUSTER_PORT, Options, listen_address};
-use super::platform;
 use super::routing::RoutingChoice;
 use super::terminal::{Terminal, note};
+use super::{platform, restore, survey, timing};
 use ha_config::agent_file::is_name;
 use ha_config::{AgentConfig, NodeNames, cluster_warnings, parse_cluster};
 use ha_config_profiles::{NodeTemplate, Platform, Profile, Setting, SettingKind};
@@ -38,9 +38,14 @@ pub(super) async fn request(
         Some(name) => name.clone(),
         None => name(terminal)?,
     };
-    let preview = super::replacement::ask(options, layout, &name).await?;
+    let backup = restore::open(options)?;
+    let preview = match &backup {
+        Some(_) if survey::has_node(layout)? => None,
+        Some(backup) => Some(Ok(restore::preview(backup, &name, profile)?)),
+        None => super::replacement::ask(options, layout, &name).await?,
+    };
     // A replacement has the defaults of its predecessor, also when the command is repeated.
-    let joined = existing.as_ref().filter(|_| options.join.is_some());
+    let joined = existing.as_ref().filter(|_| !options.creates_cluster());
     let mut before = joined.map(|config| (config.role.word(), config.node_labels.clone()));
     if let Some(Ok(preview)) = &preview
         && let Some(old) = preview.predecessor.clone()
@@ -59,19 +64,32 @@ pub(super) async fn request(
         (None, Some(old)) => old.labels.iter().cloned().collect(),
         (given, _) => labels(given, profile, role)?,
     };
-    let facts = old.unwrap_or_default().facts;
+    let mut facts = old.unwrap_or_default().facts;
     let defined = profile.map_or(&[][..], |_| labels.as_slice());
     let template = NodeTemplate::new(defined, &layout.platform);
-    let of_cluster = profile.filter(|_| options.join.is_none());
+    let of_cluster = profile.filter(|_| options.creates_cluster());
     let of_cluster = of_cluster.map_or_else(Vec::new, |p| p.settings_by_label());
     let all = [of_cluster.as_slice(), &template.settings()].concat();
+    if backup.is_some() {
+        // A backup must not choose the paths and services to which the agent gets access.
+        facts.retain(|fact, _| {
+            all.iter()
+                .any(|s| s.name == fact && s.kind == SettingKind::Name)
+        });
+    }
     let (cluster_values, mut settings): (Values, Values) = values(options, &all, &facts, terminal)?
         .into_iter()
         .partition(|(name, _)| of_cluster.iter().any(|s| s.name == name));
     if layout.platform != Platform::Linux {
         replace_display_names(&mut settings, &template.settings());
     }
-    let mut membership = membership(options, profile, cluster_values.clone(), false)?;
+    let mut membership = match backup {
+        Some(backup) => Membership::Restore {
+            timing: backup.timing().with(options.timing, None),
+            backup,
+        },
+        None => membership(options, profile, cluster_values.clone(), false)?,
+    };
     let routing = RoutingChoice::ask(options, &membership, terminal)?;
     routing.write(&mut membership);
     let known = preview.as_ref().and_then(|preview| preview.as_ref().ok());
@@ -81,7 +99,7 @@ pub(super) async fn request(
         options.labels.is_some() && labels.is_empty() && layout.platform != Platform::Linux;
     let server = Server {
         is_windows: layout.platform != Platform::Linux,
-        lacks_npcap: super::survey::lacks_npcap(),
+        lacks_npcap: survey::lacks_npcap(),
         lacks_application: application.map_or(is_bare, |p| {
             labels
                 .iter()
@@ -101,11 +119,11 @@ pub(super) async fn request(
             })?
         }
     };
-    if mode.is_failover_only {
+    if mode.is_failover_only && options.creates_cluster() {
         membership = self::membership(options, profile, cluster_values, true)?;
         routing.write(&mut membership);
     }
-    let membership = with_cluster_settings(membership, &mode, options, layout, terminal)?;
+    let membership = with_cluster_settings(membership, &mode, options, server, terminal)?;
     let listen = match options.listen.or(existing.map(|config| config.listen)) {
         Some(listen) => listen,
         None => listen(&membership, terminal)?,
@@ -157,17 +175,20 @@ fn with_cluster_settings(
     membership: Membership,
     mode: &Mode,
     options: &Options,
-    layout: &Layout,
+    server: Server,
     terminal: Terminal,
 ) -> Result<Membership, SetupError> {
-    let membership = match (options.timing, &layout.platform) {
-        (None, Platform::Windows { .. }) => {
-            super::timing::windows_default(membership, options.cluster.is_some())?
-        }
-        (timing, _) => super::timing::choose(membership, timing)?,
+    // Most Windows servers are virtual machines, so setup does not ask there.
+    let wants_wan = || {
+        server.is_windows
+            || (survey::is_virtual_machine() && timing::propose_wan(options, terminal))
+    };
+    let membership = match options.timing {
+        None => timing::default_to_wan(membership, options.cluster.is_some(), wants_wan)?,
+        chosen => timing::choose(membership, chosen)?,
     };
     match mode.is_for_native {
-        true => Ok(super::timing::for_native(membership)?),
+        true => Ok(timing::for_native(membership)?),
         false => Ok(super::quorum_loss::choose(membership, options, terminal)?),
     }
 }
@@ -176,13 +197,13 @@ fn profile(options: &Options, terminal: Terminal) -> Result<Option<Profile>, Set
     if let Some(name) = &options.profile {
         return Ok(Some(ha_config_profiles::find(name)?));
     }
-    if options.join.is_some() || options.cluster.is_some() {
+    if !options.creates_cluster() || options.cluster.is_some() {
         return Ok(None);
     }
     let names: Vec<&str> = ha_config_profiles::all().iter().map(|p| p.name).collect();
     let names = names.join(", ");
     let question = format!(
-        "To join a cluster, press Ctrl+C and run `ha-cli token create` on a member.\nProfile of the new cluster ({names})"
+        "To join a cluster, press Ctrl+C and run `ha-cli token create` on a member.\nTo rebuild a lost cluster, press Ctrl+C and add --restore FILE.\nProfile of the new cluster ({names})"
     );
     let profile = terminal.ask(&question, ha_config_profiles::find);
     Ok(Some(profile.ok_or(OptionError::NoCluster { names })?))
@@ -355,8 +376,8 @@ fn name_of_host(host: &str) -> Option<String> {
 
 fn listen(membership: &Membership, terminal: Terminal) -> Result<SocketAddr, SetupError> {
     let detected = match membership {
-        Membership::Create { source, text } => {
-            let virtual_ips = parse_cluster(source, text)?.config.virtual_ips;
+        Membership::Create { .. } | Membership::Restore { .. } => {
+            let virtual_ips = membership.cluster()?.unwrap_or_default().virtual_ips;
             let first = virtual_ips.first();
             choose_address(first.and_then(|v| source_towards(v.address)), first)
         }

@@ -1,7 +1,7 @@
 //! Says which application services the cluster's hooks restart because of a new node. No I/O.
 
-use super::node::{Membership, Request};
-use ha_config::{AgentConfig, parse_cluster};
+use super::node::Request;
+use ha_config::AgentConfig;
 use ha_proto::control::JoinHook;
 
 pub(super) fn notes(request: &Request, config: &AgentConfig) -> Vec<String> {
@@ -37,11 +37,10 @@ pub(super) fn notes(request: &Request, config: &AgentConfig) -> Vec<String> {
 
 /// `None` if the cluster has not named them.
 fn hooks(request: &Request) -> Option<Vec<JoinHook>> {
-    let Membership::Create { source, text } = &request.membership else {
+    let Some(cluster) = request.membership.cluster().ok()? else {
         return Some(request.preview.clone()?.ok()?.hooks);
     };
-    let hooks = parse_cluster(source, text).ok()?.config.hooks.into_iter();
-    let hooks = hooks.map(|hook| JoinHook {
+    let hooks = cluster.hooks.into_iter().map(|hook| JoinHook {
         of: hook.of,
         label: hook.label,
         file: hook.file,

@@ -3,11 +3,11 @@
 use super::error::{PlanError, SystemError};
 use super::firewall::{self, ClosedPorts};
 use super::grants::{self, Access, DROP_IN, POLKIT_RULE};
-use super::node::{Layout, Membership, Request};
+use super::node::{Layout, Request};
 use super::plan::Machine;
 use super::{platform, rsc, system};
 use ha_config::cluster_file::FILE_MAX;
-use ha_config::{AgentConfig, VipMode, parse_cluster};
+use ha_config::{AgentConfig, VipMode};
 use ha_config_profiles::Platform;
 use ha_core::model::{ClusterConfig, PortRange};
 use ha_node_host::vip;
@@ -131,6 +131,11 @@ pub(super) fn may_block_probe(
     Ok(has_firewall && can_answer && may_have_probe)
 }
 
+/// Linux only. The program exits with 1 on a physical machine.
+pub(super) fn is_virtual_machine() -> bool {
+    system::run(&["systemd-detect-virt", "--vm", "--quiet"]).is_ok()
+}
+
 pub(super) fn lacks_npcap() -> bool {
     let anywhere = VipSettings::new(Ipv4Addr::UNSPECIFIED.into());
     ha_os::WINDOWS && ha_vip_packet::preflight(&anywhere, &[]).driver.is_err()
@@ -158,11 +163,7 @@ pub(super) fn rsc_adapters(
 }
 
 fn new_cluster(request: &Request) -> Result<Option<ClusterConfig>, PlanError> {
-    let Membership::Create { source, text } = &request.membership else {
-        return Ok(None);
-    };
-    let parsed = parse_cluster(source, text).map_err(PlanError::Cluster)?;
-    Ok(Some(parsed.config))
+    request.membership.cluster().map_err(PlanError::Cluster)
 }
 
 /// The active firewall, and the ports that it blocks of those that are known before a join.

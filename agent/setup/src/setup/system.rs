@@ -12,6 +12,7 @@ pub(super) fn run(words: &[impl AsRef<OsStr>]) -> Result<String, SystemError> {
     let output = Command::new(program)
         .args(arguments)
         .env_remove("HA_TOKEN")
+        .env_remove("HA_PASSPHRASE")
         .stdin(Stdio::null())
         .output()
         .map_err(|why| SystemError::CannotRun {

@@ -60,12 +60,12 @@ impl Terminal {
 
     /// Asks a question whose default answer is no.
     pub(super) fn agrees(self, question: &str) -> bool {
-        let is_yes = |answer: &str| match answer.to_lowercase().as_str() {
-            "y" | "yes" => Ok(true),
-            "" | "n" | "no" => Ok(false),
-            _ => Err("enter y or n"),
-        };
-        self.ask(question, is_yes) == Some(true)
+        self.ask(question, |answer| is_yes(answer, false)) == Some(true)
+    }
+
+    /// Explains a choice, and asks for yes or no. The Enter key gives the `proposed` answer.
+    pub(super) fn decide(self, explanation: &str, question: &str, proposed: bool) -> Option<bool> {
+        self.choose(explanation, question, |answer| is_yes(answer, proposed))
     }
 
     pub(super) fn confirm(self) -> Result<(), SetupError> {
@@ -77,5 +77,14 @@ impl Terminal {
             Some(false) => Err(SetupError::Cancelled),
             None => Err(SetupError::Unconfirmed),
         }
+    }
+}
+
+fn is_yes(answer: &str, proposed: bool) -> Result<bool, &'static str> {
+    match answer.to_lowercase().as_str() {
+        "" => Ok(proposed),
+        "y" | "yes" => Ok(true),
+        "n" | "no" => Ok(false),
+        _ => Err("enter y or n"),
     }
 }

@@ -1,11 +1,17 @@
-//! Writes `--timing`, or the default for Windows, into the configuration of a new cluster.
+//! Writes `--timing`, or the default for virtual machines, into the configuration of a new cluster.
 
 use super::error::{OptionError, SetupError};
 use super::node::Membership;
+use super::options::Options;
+use super::terminal::{self, Terminal};
 use ha_config::{Problems, parse_cluster, with_timing};
 use ha_core::base::time::format_duration;
 use ha_core::model::{Timing, TimingSettings};
 
+const WAN_REASON: &str =
+    "This server is a virtual machine, which pauses during snapshots and migrations.
+The timing `wan` tolerates short pauses. A failover then takes about 2 s instead of 0.3 s.";
+const WAN_ADVICE: &str = "note: this server is a virtual machine, whose pauses can cause needless failovers with the timing lan: add `--timing wan`";
 const WAN_COST: &str = "the timing is wan, which tolerates pauses of a virtual machine of almost 1 s. A failover takes about 2 s, and with on_quorum_loss = \"serve\" the last server takes over after about 6 s. With `--timing lan`, these take 0.3 s and 3 s";
 
 pub(super) fn choose(
@@ -29,18 +35,36 @@ pub(super) fn choose(
     })
 }
 
-/// Most Windows servers are virtual machines, whose pauses outlast the lease of `lan`. A file that
-/// sets a timer keeps it. `source` does not change, so that setup recognises a node that an earlier
-/// release set up with the same options.
-pub(super) fn windows_default(
+/// Asks whether a virtual machine should get `wan`. A script keeps `lan`, and gets advice.
+pub(super) fn propose_wan(options: &Options, terminal: Terminal) -> bool {
+    let ask = || {
+        terminal.decide(
+            WAN_REASON,
+            "Use the timing for virtual machines? [Y/n]",
+            true,
+        )
+    };
+    let answer = if options.yes { None } else { ask() };
+    if answer.is_none() {
+        terminal::note(WAN_ADVICE);
+    }
+    answer == Some(true)
+}
+
+/// The pauses of a virtual machine outlast the lease of `lan`. A file that sets a timer keeps it.
+/// `source` does not change, so that setup recognises a node that an earlier release set up with
+/// the same options.
+pub(super) fn default_to_wan(
     membership: Membership,
     is_own_file: bool,
+    is_wanted: impl FnOnce() -> bool,
 ) -> Result<Membership, Problems> {
     let Membership::Create { source, mut text } = membership else {
         return Ok(membership);
     };
     let parsed = parse_cluster(&source, &text)?;
-    if !is_own_file || (parsed.timing.is_none() && parsed.failover_timeout.is_none()) {
+    let has_own_timer = is_own_file && parsed.failover_timeout().is_some();
+    if !has_own_timer && is_wanted() {
         text = with_timing(&text, Timing::Wan.into());
     }
     Ok(Membership::Create { source, text })
@@ -85,16 +109,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn windows_defaults_to_wan_unless_the_users_file_sets_a_timer() {
-        for (keys, is_own_file, expected) in [
-            ("timing = 'lan'", false, Some(Timing::Wan)),
-            ("", true, Some(Timing::Wan)),
-            ("timing = 'lan'", true, Some(Timing::Lan)),
-            ("failover_timeout = '1s'", true, None),
+    fn wan_applies_if_wanted_unless_the_users_file_sets_a_timer() {
+        for (keys, is_own_file, is_wanted, expected) in [
+            ("timing = 'lan'", false, true, Some(Timing::Wan)),
+            ("timing = 'lan'", false, false, Some(Timing::Lan)),
+            ("", true, true, Some(Timing::Wan)),
+            ("timing = 'lan'", true, true, Some(Timing::Lan)),
+            ("failover_timeout = '1s'", true, true, None),
         ] {
             let vip = "virtual_ip = [{ name = 'a', address = '10.0.0.9/24' }]";
             let (source, text) = ("test".to_owned(), format!("{vip}\n[cluster]\n{keys}\n"));
-            let chosen = windows_default(Membership::Create { source, text }, is_own_file).unwrap();
+            let chosen = default_to_wan(Membership::Create { source, text }, is_own_file, || {
+                is_wanted
+            })
+            .unwrap();
             assert_eq!(note(&chosen).is_some(), expected == Some(Timing::Wan));
             let Membership::Create { source, text } = chosen else {
                 panic!("setup must still create a cluster");
@@ -102,6 +130,11 @@ mod tests {
             assert_eq!(parse_cluster(&source, &text).unwrap().timing, expected);
             assert_eq!(source, "test");
         }
+    }
+
+    #[test]
+    fn a_virtual_machine_keeps_lan_without_an_answer() {
+        assert!(!propose_wan(&Options::default(), Terminal::new(true)));
     }
 
     fn with_wan(text: String) -> Result<(Option<Timing>, Option<u64>), SetupError> {

@@ -80,7 +80,7 @@ fn create(node: &Node) -> String {
     let command = GUIDE.lines().find_map(|line| line.strip_prefix("node-1$ "));
     let command = command.expect("the guide has the command for Linux");
     let done = node.json(&format!(
-        "{command} {ANSWERS} --set guid=guid-1 --web-allow 10.0.0.0/24 --yes"
+        "{command} {ANSWERS} --set guid=guid-1 --timing wan --on-quorum-loss serve --web-allow 10.0.0.0/24 --yes"
     ));
     done["web_ui"]["password"]
         .as_str()
