@@ -122,7 +122,7 @@ pub fn form(draft: &mut Draft, backend: &str, server: Option<&str>) -> Result<Ed
     let kinds = KINDS
         .into_iter()
         .chain(combined.into_iter().filter(|(k, _)| *k == kind));
-    let fields = vec![
+    let mut fields = vec![
         Field::new("kind", "Kind", Input::choice(kinds))
             .value(kind)
             .keys(&["backend.check"])
@@ -149,6 +149,13 @@ pub fn form(draft: &mut Draft, backend: &str, server: Option<&str>) -> Result<Ed
             .value(rise)
             .help(format!("Default: {}.", default.rise)),
     ];
+    for field in &mut fields {
+        let choices = KINDS.into_iter().map(|(choice, _)| choice).chain([kind]);
+        // Another kind replaces all parts of a combined check.
+        let has_http_part = |choice: &str| choice == kind && http_part(&check).is_some();
+        let kinds = choices.filter(|choice| applies(field.name, choice, has_http_part(choice)));
+        field.kinds = Some(kinds.collect());
+    }
     let subject = server.map_or(backend.to_owned(), |server| format!("{backend}/{server}"));
     let mut form = EditForm::new(format!("Change the health check of {subject}"), fields);
     let servers = tree::list(
@@ -167,18 +174,25 @@ pub fn form(draft: &mut Draft, backend: &str, server: Option<&str>) -> Result<Ed
     Ok(form)
 }
 
+/// Whether a check of this kind uses the field.
+fn applies(field: &str, kind: &str, has_http_part: bool) -> bool {
+    match field {
+        "kind" => true,
+        "ports" => has_a_port(kind),
+        "path" => has_http_part || options_of(kind).contains(&"path"),
+        "service" => kind == "service",
+        _ => kind != "none",
+    }
+}
+
 /// Refuses new input that the kind would ignore.
 fn check_relevance(kind: &str, has_http_part: bool, input: &Filled) -> Result<()> {
-    let by_kind = [
-        ("ports", has_a_port(kind)),
-        ("path", has_http_part || options_of(kind).contains(&"path")),
-        ("service", kind == "service"),
-    ];
-    for (field, applies) in by_kind
+    for field in ["ports", "path", "service"]
         .into_iter()
-        .chain(SCHEDULE.map(|(f, _)| (f, kind != "none")))
+        .chain(SCHEDULE.map(|(field, _)| field))
     {
-        if !applies && input.is_changed(field) && !input.get(field).is_empty() {
+        let is_new = input.is_changed(field) && !input.get(field).is_empty();
+        if is_new && !applies(field, kind, has_http_part) {
             return Err(Place::Field(field).error(format!("this does not apply to the kind `{kind}`: choose another kind, or use `ha-cli config edit`")));
         }
     }

@@ -107,6 +107,8 @@ pub struct Field {
     pub input: Input,
     /// The current value, or the suggestion for a new object.
     pub value: String,
+    /// The values of the field `kind` with which this field applies. `None` means all.
+    pub kinds: Option<Vec<&'static str>>,
     is_required: bool,
     /// The parser's names for the keys that the field writes.
     keys: &'static [&'static str],
@@ -122,6 +124,7 @@ impl Field {
             help: String::new(),
             input,
             value: String::new(),
+            kinds: None,
             is_required: false,
             keys: &[],
             remedy: None,

@@ -113,6 +113,8 @@ pub trait Host: Send + Sync + 'static {
         content: Vec<u8>,
     ) -> BoxFuture<'_, Result<Vec<u8>, tonic::Status>>;
     fn node(&self) -> &str;
+    /// Returns the cluster's name from this node's own state, so it needs no quorum.
+    fn cluster_name(&self) -> String;
     /// Returns each node's name and the URL of its web UI, if the cluster has enabled it.
     fn node_urls(&self) -> Vec<(String, String)>;
     /// Returns random bytes, or `None` if the system's generator fails.

@@ -59,6 +59,8 @@ pub struct Caller {
     /// The CSRF token. Empty for read-only access.
     pub token: String,
     pub is_anonymous: bool,
+    /// The cluster's name, for the header of each page.
+    pub cluster: String,
 }
 
 impl Caller {
@@ -87,6 +89,7 @@ impl Caller {
     pub fn frame<'a>(&'a self, title: &'a str, here: &'a str) -> Frame<'a> {
         Frame {
             title,
+            cluster: &self.cluster,
             here,
             visitor: Some(&self.visitor),
             token: &self.token,

@@ -216,6 +216,7 @@ impl Site {
                     from: *from,
                     token: self.sign_in.token(session),
                     is_anonymous: false,
+                    cluster: self.host.cluster_name(),
                 });
             }
             Ingress::Port {
@@ -230,6 +231,7 @@ impl Site {
             from: Some(from),
             token: String::new(),
             is_anonymous: false,
+            cluster: self.host.cluster_name(),
         };
         if !open {
             if let Some(session) = cookie(head)

@@ -438,6 +438,9 @@ impl Host for MockAgent {
     ) -> BoxFuture<'_, Result<Vec<u8>, tonic::Status>> {
         Box::pin(async { Ok(content) })
     }
+    fn cluster_name(&self) -> String {
+        self.status.lock().unwrap().cluster.clone()
+    }
     fn node_urls(&self) -> Vec<(String, String)> {
         vec![("node-1".into(), "https://10.0.0.1:8404".into())]
     }

@@ -223,6 +223,9 @@ impl ha_web::Host for WebHost {
                 .await?)
         })
     }
+    fn cluster_name(&self) -> String {
+        self.cx.facts().config.name.clone()
+    }
     fn directory_domain(&self) -> Option<String> {
         Some(self.cx.facts().config.directory.as_ref()?.domain.clone())
     }

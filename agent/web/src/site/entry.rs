@@ -3,6 +3,7 @@
 use super::headers::{accepts_html, cookie, cookie_name, is_same_origin};
 use super::{Ingress, Site, error_response};
 use crate::form::Form;
+use crate::host::Host;
 use crate::response::{self, HttpResponse, status_of};
 use crate::sign_in::{SESSION_TTL, SignInError};
 use crate::view::fields::{FieldError, Fields};
@@ -32,14 +33,14 @@ impl Site {
             Ingress::Port { from, tls, .. } => (from, tls),
             Ingress::Tunnel { .. } => return response::see_other(next),
         };
-        let has_directory = self.has_directory();
+        let has_directory = self.host.directory_domain().is_some();
         if head.method != Method::POST {
             let note = match (values.get("changed"), values.get("pending")) {
                 ("", "") => "",
                 ("", _) => SIGN_OUT_PENDING,
                 _ => "The change was saved. Sign in again.",
             };
-            return empty_form(StatusCode::OK, next, note, has_directory);
+            return empty_form(StatusCode::OK, next, note, &*self.host);
         }
         // Another site could otherwise sign this browser in as a user of its choice.
         if !is_same_origin(head) {
@@ -71,7 +72,7 @@ impl Site {
                 let errors = &[FieldError::new("", message)];
                 response::page(
                     status_of(&error),
-                    view::sign_in::form(Fields { values, errors }, next, "", has_directory),
+                    view::sign_in::form(Fields { values, errors }, next, "", &*self.host),
                 )
             }
         }
@@ -121,10 +122,6 @@ impl Site {
         };
         let tls = matches!(way, Ingress::Port { tls: true, .. });
         with_cookie(response::see_other(next), head, tls, None)
-    }
-
-    fn has_directory(&self) -> bool {
-        self.host.directory_domain().is_some()
     }
 
     /// Builds the response to a failed authentication: the form for browsers, a challenge for other
@@ -181,20 +178,17 @@ impl Site {
             status,
             asked.map_or("/", |asked| asked.as_str()),
             note.unwrap_or_default(),
-            self.has_directory(),
+            &*self.host,
         )
     }
 }
 
-fn empty_form(status: StatusCode, next: &str, note: &str, has_directory: bool) -> HttpResponse {
+fn empty_form(status: StatusCode, next: &str, note: &str, host: &dyn Host) -> HttpResponse {
     let fields = Fields {
         values: &Form::default(),
         errors: &[],
     };
-    response::page(
-        status,
-        view::sign_in::form(fields, next, note, has_directory),
-    )
+    response::page(status, view::sign_in::form(fields, next, note, host))
 }
 
 fn refuse(head: &Parts, title: &str, message: &str) -> HttpResponse {

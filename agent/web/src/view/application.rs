@@ -1,10 +1,7 @@
 //! The servers of a failover-only cluster: one is active, and the others stand by.
 
 use super::prose;
-use super::scene::{Scene, node_buttons, node_link};
 use super::states::{State, Tone};
-use crate::form::encoded;
-use ha_core::state::trust::Access;
 use ha_proto::ApplicationState;
 use ha_proto::control::ApplicationStatus;
 use maud::{Markup, html};
@@ -26,19 +23,12 @@ pub(super) fn state(application: &ApplicationStatus) -> State {
     }
 }
 
-pub(super) fn servers(scene: &Scene<'_>) -> Markup {
+pub(super) fn entry(application: &ApplicationStatus) -> Markup {
+    let state = state(application);
     html! {
-        ul.servers { @for (node, application) in scene.snapshot.status.applications() {
-            @let state = state(application);
-            li data-node=(node.name) {
-                div.name { (node_link(&node.name)) }
-                div.condition {
-                    (state)
-                    @if application.deadline_ms > 0 { " " a href={ "/patch/" (encoded(&node.name)) } { "Progress" } }
-                }
-                p.buttons { @if scene.allows(Access::Operator) { (node_buttons(node, "small")) } }
-                @if !application.detail.is_empty() { p.reason.bad[state.0 == Tone::Bad] { (prose(&application.detail)) } }
-            }
-        } }
+        div.entry {
+            p { (state) }
+            span.line.bad[state.0 == Tone::Bad] { (prose(&application.detail)) }
+        }
     }
 }

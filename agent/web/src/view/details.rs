@@ -5,11 +5,12 @@ use super::events::list;
 use super::graph::Graphs;
 use super::nodes::{remove_button, replace_button, role};
 use super::scene::{Scene, change_url, node_buttons, node_link, server_buttons};
-use super::servers::{edit_url, row};
+use super::servers::{edit_url, entry};
 use super::states::{Tone, of_node, of_server, server_badge};
-use super::{age, grouped, identifier, prose, time};
+use super::{age, grouped, prose, time};
 use crate::snapshot::Snapshot;
-use ha_core::base::units::{bytes, count};
+use ha_admin_client::names::Names;
+use ha_core::base::units::{bytes, count, measured};
 use ha_core::state::trust::Access;
 use ha_proto::control::{EventRecord, NodeStatus, ServerStatus, SessionsReply};
 use ha_proto::open_sessions;
@@ -28,16 +29,59 @@ fn admin_label(admin: &str) -> &str {
     found.map_or(admin, |(_, label)| label)
 }
 
-/// Ready is left out where it changes nothing, because it would look like a repair.
-fn state_buttons(target: &str, admin: &str) -> Markup {
-    let states = ADMIN_STATES
-        .into_iter()
-        .filter(|(word, _)| *word != "ready" || AdminMode::parse(admin) != AdminMode::Ready);
-    buttons(target, &Vec::from_iter(states))
+/// Folds away the actions other than Patch and Return. `others` follow the admin states.
+fn more_actions(target: &str, admin: AdminMode, others: Markup) -> Markup {
+    html! {
+        details #more-actions {
+            summary { "More actions" }
+            dl.card {
+                (action(target, "drain", "Drain", "Sends no new clients here. Devices with a sticky session keep returning by default."))
+                (action(target, "maint", "Maintenance", "Takes it out of service now, without waiting for its jobs, and stops its health checks."))
+                // Where Ready changes nothing, it would look like a repair.
+                @if admin != AdminMode::Ready { (action(target, "ready", "Ready", "Ends only its own drain or maintenance.")) }
+                (others)
+            }
+        }
+    }
 }
 
-fn buttons(target: &str, actions: &[(&str, &str)]) -> Markup {
-    html! { @for (action, label) in actions { a.button href=(change_url(action, target)) { (label) } } }
+fn action(target: &str, word: &str, label: &str, effect: &str) -> Markup {
+    html! { dt { a.button.small href=(change_url(word, target)) { (label) } } dd { (effect) } }
+}
+
+fn server_actions(scene: &Scene<'_>, s: &ServerStatus) -> Markup {
+    let path = s.path();
+    let is_forced = s.forced_until_ms > 0 || s.state().detail == ServerDetail::Forced;
+    let others = html! {
+        (action(&path, "weight", "Weight", "Changes its share of the new clients."))
+        (action(&path, "up", "Force up", "Sends clients here, whatever the health check finds."))
+        (action(&path, "down", "Force down", "Treats the server as failed, whatever the health check finds."))
+    };
+    html! {
+        p.buttons {
+            (server_buttons(&scene.snapshot.status, s, "go"))
+            @if is_forced { a.button href=(change_url("checks", &path)) { "Clear override" } }
+            @if scene.allows(Access::Admin) { a.button href=(edit_url(s)) { "Edit" } }
+        }
+        (more_actions(&path, s.admin(), others))
+    }
+}
+
+fn node_actions(scene: &Scene<'_>, n: &NodeStatus) -> Markup {
+    let others = html! {
+        @if n.name == scene.snapshot.status.leader {
+            (action(&n.name, "lead", "Move VIP away", "Makes another node the VIP owner."))
+        } @else if n.role != "witness" && n.state() != NodeState::Unreachable {
+            (action(&n.name, "lead", "Move VIP here", "Makes this node the VIP owner."))
+        }
+        @if scene.allows(Access::Admin) {
+            dt { (remove_button(scene, &n.name, "small")) } dd { "Takes the node out of the cluster permanently." }
+        }
+    };
+    html! {
+        p.buttons { (node_buttons(n, "go")) (replace_button(scene, &n.name, "")) }
+        (more_actions(&n.name, n.admin(), others))
+    }
 }
 
 fn recent(scene: &Scene<'_>, events: &[EventRecord]) -> Markup {
@@ -55,22 +99,14 @@ pub fn server(
     sessions: Option<&SessionsReply>,
     events: &[EventRecord],
 ) -> Markup {
-    let (snapshot, path) = (scene.snapshot, s.path());
+    let snapshot = scene.snapshot;
     let (state, reason) = of_server(snapshot, s);
-    let is_forced = s.forced_until_ms > 0 || s.state().detail == ServerDetail::Forced;
     let title = html! {
         div #title.title {
             p.quiet { a href="/" { "Services" } " / " (snapshot.status.backend_name(&s.backend)) }
-            @let name = snapshot.status.server_name(s);
-            h1 { (name) " " (state) (identifier(name, &path)) }
+            h1 { (Names::of(&snapshot.status).server(&s.path())) " " (state) }
             @if !reason.is_empty() { p.bad[state.0 == Tone::Bad] { (prose(&reason)) } }
-            @if scene.allows(Access::Operator) { p.buttons {
-                (server_buttons(&snapshot.status, s, "go"))
-                (state_buttons(&path, &s.admin))
-                (buttons(&path, &[("weight", "Weight"), ("up", "Force up"), ("down", "Force down")]))
-                @if is_forced { (buttons(&path, &[("checks", "Clear override")])) }
-                @if scene.allows(Access::Admin) { a.button href=(edit_url(s)) { "Edit" } }
-            } }
+            @if scene.allows(Access::Operator) { (server_actions(scene, s)) }
         }
     };
     html! {
@@ -82,6 +118,7 @@ pub fn server(
             (scene.part("connected", html! { div #connected { (connected(&snapshot.status, "", sessions)) } }))
         }
         (recent(scene, events))
+        (scene.part("technical", server_details(s)))
     }
 }
 
@@ -95,9 +132,7 @@ fn server_facts(snapshot: &Snapshot, s: &ServerStatus) -> Markup {
             } }
             div { dt { "State" } dd {
                 strong { (server_badge(&snapshot.status, s).1) }
-                span.line { "HAProxy status: " (s.status) }
                 @if s.since_ms > 0 { span.line { "last change: " (time(s.since_ms)) } }
-                @if !s.check.is_empty() { span.line { "last check: " (s.check) } }
             } }
             div #admin-state { dt { "Admin state" } dd {
                 strong { (admin_label(&s.admin)) }
@@ -121,6 +156,18 @@ fn server_facts(snapshot: &Snapshot, s: &ServerStatus) -> Markup {
     }
 }
 
+fn server_details(s: &ServerStatus) -> Markup {
+    technical_details(html! {
+        div { dt { "Identifier" } dd { (s.path()) } }
+        div { dt { "HAProxy status" } dd { (s.status) } }
+        @if !s.check.is_empty() { div { dt { "Last check" } dd { (s.check) } } }
+    })
+}
+
+fn technical_details(facts: Markup) -> Markup {
+    html! { details #technical { summary { "Technical details" } dl.facts { (facts) } } }
+}
+
 pub fn node(scene: &Scene<'_>, n: &NodeStatus, events: &[EventRecord]) -> Markup {
     let status = &scene.snapshot.status;
     let is_about_it = |kind: &str| kind.starts_with("node-") || kind.ends_with("-fault");
@@ -133,14 +180,7 @@ pub fn node(scene: &Scene<'_>, n: &NodeStatus, events: &[EventRecord]) -> Markup
             p { a href="/nodes" { "Nodes" } }
             h1 { (n.name) " " (of_node(status, n)) @if n.name == status.holder { " " span.tag { "VIP owner" } } }
             @for fault in faults { p { (prose(&fault.text)) } }
-            @if scene.allows(Access::Operator) { p.buttons {
-                (node_buttons(n, "go"))
-                (state_buttons(&n.name, &n.admin))
-                @if n.name == status.leader { (buttons(&n.name, &[("lead", "Move VIP away")])) }
-                @else if n.role != "witness" && n.state() != NodeState::Unreachable { (buttons(&n.name, &[("lead", "Move VIP here")])) }
-                (replace_button(scene, &n.name, ""))
-                (remove_button(scene, &n.name, ""))
-            } }
+            @if scene.allows(Access::Operator) { (node_actions(scene, n)) }
         }
     };
     let on_it: Vec<_> = status.servers.iter().filter(|s| s.node == n.name).collect();
@@ -151,7 +191,7 @@ pub fn node(scene: &Scene<'_>, n: &NodeStatus, events: &[EventRecord]) -> Markup
     let servers = html! {
         section #servers hidden[on_it.is_empty()] {
             h2 { "Servers" }
-            ul.servers.service { @for server in &on_it { (row(scene, server, &name(server))) } }
+            div.facts { @for server in &on_it { (entry(scene, server, &name(server))) } }
         }
     };
     html! {
@@ -159,8 +199,8 @@ pub fn node(scene: &Scene<'_>, n: &NodeStatus, events: &[EventRecord]) -> Markup
         (scene.quorum_note())
         (scene.part("facts", node_facts(scene.snapshot, n)))
         (scene.part("servers", servers))
-        (scene.part("consensus", consensus(scene.snapshot, n)))
         (recent(scene, events))
+        (scene.part("technical", consensus(scene.snapshot, n)))
     }
 }
 
@@ -168,11 +208,11 @@ fn node_facts(snapshot: &Snapshot, n: &NodeStatus) -> Markup {
     html! {
         dl #facts.facts {
             div { dt { "Address" } dd { strong { (n.address) } } }
-            div { dt { "Admin state" } dd { strong { (admin_label(&n.admin)) } span.line { (role(n)) } } }
+            div { dt { "Admin state" } dd { strong { (admin_label(&n.admin)) } span.line { (n.role) } } }
             div { dt { "Agent version" } dd { strong { (n.version) } } }
             div { dt { "Machine pauses" } dd {
                 strong { (n.stalls) } span.line { "since the agent started" }
-                @if n.stalls > 0 { span.line { "last pause: " (n.stalled_ms) " ms, " (age(n.stalled_at_ms, snapshot.now_ms)) " ago" } }
+                @if n.stalls > 0 { span.line { "last pause: " (measured(n.stalled_ms)) ", " (age(n.stalled_at_ms, snapshot.now_ms)) " ago" } }
             } }
         }
     }
@@ -186,21 +226,16 @@ fn consensus(snapshot: &Snapshot, n: &NodeStatus) -> Markup {
         false if snapshot.is_stale() => "unknown",
         false => "none",
     };
-    html! {
-        section #consensus {
-            h2 { "Technical details" }
-            dl.facts {
-                div { dt { "Raft state" } dd { (n.state) span.line { "term " (s.term) } } }
-                div { dt { "Lease" } dd {
-                    (lease) @if !s.holder.is_empty() { span.line { "epoch " (s.epoch) } }
-                    @if n.name == s.holder { span.line { (prose(&s.holder_reason)) } }
-                } }
-                div { dt { "Fence" } dd { @if n.fence.is_empty() { "unknown" } @else { (n.fence) } } }
-                div { dt { "Reported by" } dd {
-                    (s.answered_by) " (" (s.version) ")"
-                    span.line { a href="/configuration" { "configuration version " (s.config_version) } }
-                } }
-            }
-        }
-    }
+    technical_details(html! {
+        div { dt { "Raft state" } dd { (n.state) span.line { (role(n)) ", term " (s.term) } } }
+        div { dt { "Lease" } dd {
+            (lease) @if !s.holder.is_empty() { span.line { "epoch " (s.epoch) } }
+            @if n.name == s.holder { span.line { (prose(&s.holder_reason)) } }
+        } }
+        div { dt { "Fence" } dd { @if n.fence.is_empty() { "unknown" } @else { (n.fence) } } }
+        div { dt { "Reported by" } dd {
+            (s.answered_by) " (" (s.version) ")"
+            span.line { a href="/configuration" { "configuration version " (s.config_version) } }
+        } }
+    })
 }

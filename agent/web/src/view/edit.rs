@@ -87,7 +87,10 @@ impl EditPage<'_> {
                     a.related href={ (self.action) "?backend=" (encoded(backend)) "&name=" (encoded(name)) } { "Edit " (backend) "/" (name) }
                 }
             }
-            @for field in &form.fields { (widget(fields, field, has_secret(field.name))) }
+            @for field in &form.fields {
+                @let control = widget(fields, field, has_secret(field.name));
+                @if let Some(kinds) = &field.kinds { div data-kinds=(kinds.join(" ")) { (control) } } @else { (control) }
+            }
             @if has_test { (test_fields(fields)) }
         };
         let buttons = html! {

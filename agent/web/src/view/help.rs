@@ -61,25 +61,12 @@ const NODES: [(State, &str); 4] = [
         "A join or a removal was interrupted. Remove the node.",
     ),
 ];
-const BUTTONS: [(&str, &str); 9] = [
+const BUTTONS: [(&str, &str); 4] = [
     (
         "Patch",
         "Empties a machine, and shows when you can restart it.",
     ),
     ("Return", "Puts the machine back into service."),
-    ("Drain", "Stops sending new clients. Ready undoes this."),
-    (
-        "Maintenance",
-        "Takes a server or node out of service. Ready undoes this.",
-    ),
-    (
-        "Force up, down",
-        "Ignores the health check until the override ends.",
-    ),
-    (
-        "Move VIP",
-        "Makes another node the VIP owner. It says first whether open connections continue.",
-    ),
     (
         "Replace",
         "Gives the name and the servers of a lost node to a new machine.",
@@ -87,10 +74,6 @@ const BUTTONS: [(&str, &str); 9] = [
     (
         "Rejoin",
         "Brings a machine with outdated data back into the cluster.",
-    ),
-    (
-        "Remove node",
-        "Takes a node out of the cluster permanently.",
     ),
 ];
 const TERMS: [(&str, &str); 6] = [

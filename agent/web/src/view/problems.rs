@@ -1,15 +1,19 @@
 //! The card of a problem: what happened, what it means, what to do, and a button that leads there.
 
+use super::graph::clock;
 use super::scene::server_url;
 use super::states::Tone;
-use super::{prose, rebalance, time};
+use super::{age, prose, rebalance, time};
 use crate::form::encoded;
 use ha_core::control::conditions::ConditionKind::{self, *};
 use ha_proto::control::{Problem, StatusReply};
 use maud::{Markup, html};
 
+/// The start of an older problem is shown with its date.
+const RECENT_MS: u64 = 12 * 3_600_000;
+
 /// `is_admin` says whether the user can add and rejoin nodes at present.
-pub(super) fn card(status: &StatusReply, problem: &Problem, is_admin: bool) -> Markup {
+pub(super) fn card(status: &StatusReply, problem: &Problem, now_ms: u64, is_admin: bool) -> Markup {
     let (tone, severity, label) = match problem.severity.as_str() {
         "crit" => (Tone::Bad, "critical", "Critical"),
         "notice" => (Tone::Planned, "notice", "Notice"),
@@ -26,10 +30,10 @@ pub(super) fn card(status: &StatusReply, problem: &Problem, is_admin: bool) -> M
                     span class={ "badge " (tone.class()) } { (label) } " "
                     @if is_explained { strong { (prose(&problem.what)) } } @else { (prose(&problem.what)) }
                 }
+                @if problem.since_ms > 0 { (since(problem.since_ms, now_ms)) }
                 @if !problem.cause.is_empty() { p.quiet { (prose(&problem.cause)) } }
                 @if !problem.effect.is_empty() { p { (prose(&problem.effect)) } }
                 @if !problem.next_step.is_empty() { p { b { "What to do: " } (prose(&problem.next_step)) } }
-                @if problem.since_ms > 0 { p.quiet { "Since " (time(problem.since_ms)) } }
                 @if has_details { details {
                     summary { "Technical details" }
                     ul.quiet { @for symptom in problem.details() { li { (prose(&symptom.text)) } } }
@@ -40,6 +44,13 @@ pub(super) fn card(status: &StatusReply, problem: &Problem, is_admin: bool) -> M
             }
         }
     }
+}
+
+/// Renders `Since 02:14, for 12m 5s`.
+fn since(at_ms: u64, now_ms: u64) -> Markup {
+    let is_recent = now_ms.saturating_sub(at_ms) < RECENT_MS;
+    let start = if is_recent { clock(at_ms) } else { time(at_ms) };
+    html! { p.since.quiet { "Since " (start) ", for " (age(at_ms, now_ms)) } }
 }
 
 /// The text and the URL of each button.
@@ -60,7 +71,7 @@ fn links(status: &StatusReply, problem: &Problem, is_admin: bool) -> Vec<(String
         Problem::VIP_FLAPPING => link("Show failovers", "/nodes#moves"),
         Problem::ALERTS_HELD => link("Show alerts", "/alerts"),
         Problem::FRONTEND_FULL => link("Show statistics", "/statistics"),
-        Problem::TIMING_CHANGE => link("Show progress", "/settings#timing"),
+        Problem::TIMING_CHANGE => link("Show progress", "/settings/timing"),
         _ if is(&[StopPending]) => link("Show quorum policy", "/settings#policy"),
         _ if is(&[NodeStale]) && is_admin => vec![rejoin(subject)],
         _ if is(&[RedundancyLost]) && is_admin && status.nodes.len() == 2 => {
@@ -94,7 +105,7 @@ fn links(status: &StatusReply, problem: &Problem, is_admin: bool) -> Vec<(String
             .find(|s| subject.split_once('/') == Some((s.backend.as_str(), s.server.as_str())))
         {
             Some(server) => link("Show server", &server_url(server)),
-            None => link("Show servers", "#services"),
+            None => link("Show servers", "#machines"),
         },
         _ if is(&[Connectivity]) => link("Show connectivity", "/nodes#mesh"),
         _ if is(&[HookFailed]) => link("Show managed files", "/nodes#hooks"),

@@ -1,6 +1,6 @@
-//! The lists of servers on a service's card and on a node's page.
+//! A server's entry in the table of machines and on its node's page.
 
-use super::scene::{Scene, is_machine_out, server_buttons, server_url};
+use super::scene::{Scene, button, is_out_alone, server_url};
 use super::states::{Tone, of_server};
 use super::{age, grouped, prose};
 use crate::form::encoded;
@@ -11,40 +11,41 @@ use ha_proto::control::ServerStatus;
 use ha_proto::open_sessions;
 use maud::{Markup, html};
 
-pub fn row(scene: &Scene<'_>, server: &ServerStatus, name: &str) -> Markup {
+/// Renders the server's state as a link to its page. `caption` may be empty.
+pub fn entry(scene: &Scene<'_>, server: &ServerStatus, caption: &str) -> Markup {
     let snapshot = scene.snapshot;
+    let status = &snapshot.status;
     let (state, reason) = of_server(snapshot, server);
+    let has_failed = server.state().fails_its_checks() && server.admin() == AdminMode::Ready;
+    let mut remarks = Vec::new();
+    if server.backup {
+        remarks.push("backup".to_owned());
+    }
+    if !server.role.is_empty() && !server.is_passive() {
+        remarks.push(server.role.clone());
+    }
+    if !snapshot.is_stale() {
+        remarks.push(sessions(server.sessions, server.uncounted().is_some()));
+    }
+    if let Some(devices) = server.sticky_clients {
+        let note = if snapshot.is_stale() {
+            " (last known)"
+        } else {
+            ""
+        };
+        remarks.push(count(devices, "device").replace(' ', "\u{a0}") + note);
+    }
     html! {
-        li data-server=(server.path()) {
-            div.name {
-                a href=(server_url(server)) title=(server.path()) { (name) }
-                span.line.quiet {
-                    (super::scene::server_address(server))
-                    @if server.backup { " · backup" }
-                    @if !server.role.is_empty() { " · " (server.role) }
-                    @if !snapshot.is_stale() { " · " (sessions(server.sessions, server.uncounted().is_some())) }
-                    @if let Some(devices) = server.sticky_clients {
-                        " · " (count(devices, "device").replace(' ', "\u{a0}"))
-                        @if snapshot.is_stale() { " (last known)" }
-                    }
+        div.entry data-server=(server.path()) {
+            p {
+                a.state href=(server_url(server)) title={ "Show " (status.backend_name(&server.backend)) " on " (status.server_name(server)) } {
+                    (caption) " " (state)
                 }
+                @if has_failed && server.since_ms > 0 { span.quiet { "for " (age(server.since_ms, snapshot.now_ms)) } }
+                @if scene.allows(Access::Operator) && is_out_alone(status, server) { (button("Return", "ready", &server.path(), "small")) }
             }
-            div.condition {
-                (state)
-                @if server.admin() == AdminMode::Drain && server.deadline_ms > 0 && is_machine_out(&snapshot.status, server) {
-                    @let machine = if server.node.is_empty() { server.path() } else { server.node.clone() };
-                    " " a href={ "/patch/" (encoded(&machine)) } { "Progress" }
-                } @else if server.state().fails_its_checks() && server.admin() == AdminMode::Ready && server.since_ms > 0 {
-                    " " span.quiet { "for " (age(server.since_ms, snapshot.now_ms)) }
-                }
-            }
-            p.buttons {
-                @if scene.allows(Access::Operator) { (server_buttons(&snapshot.status, server, "small")) }
-                @if scene.allows(Access::Admin) {
-                    a.button.small href=(edit_url(server)) aria-label={ "Edit " (server.path()) } { "Edit" }
-                }
-            }
-            @if !reason.is_empty() { p.reason.bad[state.0 == Tone::Bad] { (prose(&reason)) } }
+            span.line.quiet { (remarks.join(" · ")) }
+            @if !reason.is_empty() { span.line.bad[state.0 == Tone::Bad] { (prose(&reason)) } }
         }
     }
 }

@@ -2,17 +2,18 @@
 
 use super::fields::{Fields, hidden};
 use super::{Frame, page};
-use crate::host::WebUser;
+use crate::host::{Host, WebUser};
 use maud::{Markup, html};
 
 /// The one text for every refusal of a domain account, so that it reveals nothing about the account.
 pub const DIRECTORY_REFUSAL: &str = "Wrong user name or password, or this account may not sign in. After three failures, a domain account must wait about 30 minutes. An admin can find the reason in the audit log.";
 
 /// `next` is the page to return to. An empty `note` is left out.
-pub fn form(fields: Fields<'_>, next: &str, note: &str, has_directory: bool) -> Markup {
+pub fn form(fields: Fields<'_>, next: &str, note: &str, host: &dyn Host) -> Markup {
+    let has_directory = host.directory_domain().is_some();
     let name = fields.values.get("name");
     let main = html! {
-        h1 { "Sign in" }
+        h1 { "Sign in to " (host.cluster_name()) }
         form.ask method="post" action="/sign-in" {
             @if !note.is_empty() { p.note role="status" { (note) } }
             (fields.form_errors())

@@ -3,6 +3,7 @@
 use super::application::NOT_PROXIED;
 use super::counters::counters;
 use super::graph::Graphs;
+use super::machines::machines;
 use super::scene::Scene;
 use super::services::floating_ip;
 use super::table::{Filter, tables};
@@ -15,6 +16,7 @@ pub fn statistics(scene: &Scene<'_>, filter: &Filter, graphs: &Graphs) -> Markup
             div.head { h1 { "Statistics" } }
             (scene.quorum_note())
             p { (NOT_PROXIED) }
+            (machines(scene))
             section { h2 { "Services" } div.packed { @for vip in &status.virtual_ips { (floating_ip(scene, vip)) } } }
         };
     }

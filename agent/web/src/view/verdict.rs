@@ -9,6 +9,8 @@ use maud::{Markup, html};
 
 /// The number of problems that are visible without a click.
 const SHOWN_MAX: usize = 3;
+/// The number of services whose state the banner shows in an outage.
+const SERVICES_MAX: usize = 6;
 /// Stands in for `election_ms`, which an agent before 0.5 does not report.
 const ELECTION_MS: u64 = 4000;
 
@@ -49,14 +51,31 @@ pub fn verdict(status: &StatusReply, now_ms: u64, is_admin: bool) -> Markup {
     let shown: Vec<_> = first.iter().chain(held).collect();
     html! {
         section #verdict class={ "verdict " (tone.class()) } data-health=(Health::of(service).word()) {
-            p.cluster { "Cluster " strong { (status.cluster) } }
             h1 aria-live="polite" { (title) }
-            @if !shown.is_empty() { ul { @for problem in &shown { (card(status, problem, is_admin)) } } }
+            @if service == Service::None { (service_states(status)) }
+            @if !shown.is_empty() { ul { @for problem in &shown { (card(status, problem, now_ms, is_admin)) } } }
             @if !more.is_empty() { details #more-findings {
                 summary { @if shown.is_empty() { "Details" } @else { (more.len()) " more" } }
-                ul { @for problem in more { (card(status, problem, is_admin)) } }
+                ul { @for problem in more { (card(status, problem, now_ms, is_admin)) } }
             } }
         }
+    }
+}
+
+/// Says which services still work. On a phone, the cards push everything else off the screen.
+fn service_states(status: &StatusReply) -> Markup {
+    let mut states = Vec::from_iter(
+        status
+            .frontends
+            .iter()
+            .map(|f| (&f.name, of_service(status, f))),
+    );
+    states.sort_by_key(|(_, state)| state.0 != Tone::Bad);
+    html! {
+        @if states.len() > 1 { p #service-states {
+            @for (name, state) in states.iter().take(SERVICES_MAX) { span { (status.service_name(name)) " " (state) } }
+            @if states.len() > SERVICES_MAX { span { "and " (states.len() - SERVICES_MAX) " more" } }
+        } }
     }
 }
 
@@ -177,6 +196,23 @@ mod tests {
         let (shown, folded) = html.split_once("more-findings").unwrap();
         assert!(shown.contains("href=\"/alerts\""), "{html}");
         assert!(!folded.contains(Problem::ALERTS_HELD), "{html}");
+    }
+
+    #[test]
+    fn a_card_says_when_its_problem_began() {
+        let mut status = cluster();
+        status.reports_problems = true;
+        status.problems = vec![Problem {
+            since_ms: 134 * 60_000,
+            ..Problem::default()
+        }];
+        for (minutes, start, length) in [
+            (12, ">02:14 UTC<", ">12m<"),
+            (2880, ">1970-01-01 02:14", ">2d<"),
+        ] {
+            let html = verdict(&status, (134 + minutes) * 60_000, false).into_string();
+            assert!(html.contains(start) && html.contains(length), "{html}");
+        }
     }
 
     #[test]

@@ -87,6 +87,7 @@ fn an_admin_adds_and_replaces_a_node() {
     ui.wait_for("#progress", "Done: node-4 has joined");
 
     ui.visit("/nodes/node-4");
+    ui.click("#more-actions summary");
     ui.follow("a[href='/nodes/node-4/remove']");
     ui.wait_for("main", "3 nodes remain");
     ui.inspect("node-remove");
@@ -135,11 +136,32 @@ fn finish_the_setup(ui: &WebUi) {
     } else {
         "wan"
     };
-    ui.submit(&[("timing", other), ("failover_timeout", "5s")]);
+    ui.visit("/edit/quorum");
+    ui.submit(&[("policy", "serve")]);
+    ui.submit(&[]);
+    // A new timeout needs no restart, so this change runs to its end.
+    ui.visit("/edit/timing");
+    ui.submit(&[("failover_timeout", "5s")]);
     ui.inspect("settings-timing-review");
     ui.submit(&[]);
+    for (button, name) in [
+        ("Apply the timing", "timing-apply"),
+        ("Finish the change", "timing-finish"),
+    ] {
+        ui.wait_for("#progress", button);
+        ui.inspect(name);
+        ui.submit(&[]);
+    }
+    ui.wait_for("#progress", "Keep serving on one node");
+    ui.visit("/edit/timing");
+    ui.submit(&[("timing", other)]);
+    ui.submit(&[]);
+    ui.wait_for("#progress", "Apply the timing");
+    ui.submit(&[]);
+    ui.wait_for("#progress", "Restart the agent on these nodes");
+    ui.inspect("timing-restart");
     ui.follow("main a[href='/settings']");
-    ui.wait_for("#timing", "Restart the agent on these nodes");
+    ui.wait_for("#timing", "incomplete");
     ui.click("#certificate summary");
     ui.inspect("settings");
 }

@@ -31,6 +31,7 @@ async fn post_to(
         from: None,
         token: "token".to_owned(),
         is_anonymous: false,
+        cluster: String::new(),
     };
     let host: Arc<dyn Host> = agent.clone();
     let request = PageRequest {
