@@ -48,11 +48,15 @@ impl fmt::Display for Shortage {
 impl Facts {
     /// The backends that already have servers out on other hosts if `order` takes `target` out too.
     /// Empty if the change would be rejected anyway.
+    ///
+    /// `is_silent` says whether a server's latest check got no answer. A passive server that
+    /// answers can take over, so it is not out of service.
     pub fn shortages(
         &self,
         target: &AdminTarget,
         order: &AdminChange,
         at: Timestamp,
+        is_silent: impl Fn(ServerId) -> bool,
     ) -> Vec<Shortage> {
         let taken_out = order.state != AdminState::Ready;
         if !taken_out
@@ -67,6 +71,7 @@ impl Facts {
             AdminTarget::Node(node) => p.node_id() == Some(*node),
             AdminTarget::Servers(ids) => ids.contains(&p.id),
         };
+        let why_out = |p: &Placement<'_>| self.why_out(p, is_silent(p.id));
         let backends = self.config.backends.iter();
         let found = backends.filter_map(|backend| {
             let (taken, others): (Vec<_>, Vec<_>) =
@@ -75,9 +80,9 @@ impl Facts {
             let out: Vec<String> = others
                 .iter()
                 .filter(|p| elsewhere(p))
-                .filter_map(|p| Some(format!("{} ({})", p.server.name, self.why_out(p)?)))
+                .filter_map(|p| Some(format!("{} ({})", p.server.name, why_out(p)?)))
                 .collect();
-            let out_too = others.iter().filter(|p| self.why_out(p).is_some()).count();
+            let out_too = others.iter().filter(|p| why_out(p).is_some()).count();
             let is_short = !taken.is_empty() && !out.is_empty();
             is_short.then(|| Shortage {
                 backend: backend.name.clone(),
@@ -95,7 +100,7 @@ impl Facts {
         self.effective_admin(server, node).state == AdminState::Maintenance
     }
 
-    fn why_out(&self, place: &Placement<'_>) -> Option<String> {
+    fn why_out(&self, place: &Placement<'_>, is_silent: bool) -> Option<String> {
         let admin = self.effective_admin(place.id, place.node_id());
         if admin.state != AdminState::Ready {
             return Some(match admin.by.as_str() {
@@ -103,8 +108,10 @@ impl Facts {
                 by => format!("{} by {by}", admin.state.word()),
             });
         }
-        let up = server_status::of(self, &Overlay::default(), place).up;
-        (!up).then(|| "down".to_owned())
+        let overlay = Overlay::default();
+        let is_up = server_status::of(self, &overlay, place).up;
+        let is_passive = !is_silent && server_status::is_passive(self, &overlay, place);
+        (!is_up && !is_passive).then(|| "down".to_owned())
     }
 
     pub(super) fn set_admin(

@@ -113,7 +113,9 @@ fn shortage_names_the_servers_already_out() {
             state: AdminState::Drain,
             ..AdminChange::default()
         };
-        log.state.facts.shortages(target, &order, Timestamp(50))
+        log.state
+            .facts
+            .shortages(target, &order, Timestamp(50), |_| false)
     };
     let second = |log: &Log| {
         let short = short(log, &servers(log, "s2"));
@@ -222,4 +224,29 @@ fn only_the_lock_owner_takes_nodes_out() {
     log.ok(drain(1, "", false));
     let expired = log.state.facts.maintenance.as_ref().unwrap();
     assert_eq!(expired.owner, "carol", "the lock expired without an unlock");
+}
+
+#[test]
+fn a_passive_server_is_out_of_service_only_if_it_is_silent_or_drained() {
+    let mut log = Log::new();
+    let mut one_active = config(3);
+    one_active.backends[0].expected_up = 1;
+    log.ok(configure(one_active));
+    log.health("s2", false);
+    log.health("s3", false);
+    let order = AdminChange {
+        state: AdminState::Drain,
+        ..AdminChange::default()
+    };
+    let shortages = |log: &Log, is_silent: bool| {
+        let target = AdminTarget::Node(node(3));
+        log.state
+            .facts
+            .shortages(&target, &order, Timestamp(50), |_| is_silent)
+    };
+    assert_eq!(shortages(&log, false), []);
+    assert_eq!(shortages(&log, true).len(), 1);
+    let second = AdminTarget::Servers(vec![log.server("s2")]);
+    log.set(second, AdminState::Drain, false).unwrap();
+    assert_eq!(shortages(&log, false).len(), 1);
 }
