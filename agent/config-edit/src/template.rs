@@ -93,7 +93,22 @@ pub fn form(draft: &Draft, profile: &str) -> Result<EditForm> {
         BLANK_PROFILE => "Add a service".to_owned(),
         _ => format!("Add {}", profile.title()),
     };
-    Ok(EditForm::new(title, fields))
+    let mut form = EditForm::new(title, fields);
+    form.notes.extend(missing_hooks_note(draft, profile));
+    Ok(form)
+}
+
+/// An edit cannot add hooks: they would fail until each node had their files and actions.
+fn missing_hooks_note(draft: &Draft, profile: Profile) -> Option<String> {
+    let mut missing = profile.with_hooks(true).hooks();
+    missing.retain(|name| draft.config.hooks.iter().all(|hook| hook.name != *name));
+    if missing.is_empty() {
+        return None;
+    }
+    Some(format!(
+        "this does not add the profile's hooks ({}), so ha-agent will not update the lists of servers in the application's files. The hooks need settings on each machine: see \"Adding the hooks later\" in docs/applications.md",
+        missing.join(", ")
+    ))
 }
 
 fn setting_field(setting: Setting) -> Field {
@@ -141,9 +156,6 @@ pub fn add(draft: &mut Draft, profile: &str, input: &Filled) -> Result<()> {
     match input.get("failover_only") {
         "" => add_balanced(draft, profile, template.as_item(), input)?,
         _ => add_local(draft, template.as_item(), input.get("virtual_ip")),
-    }
-    if template.get("hook").is_some() {
-        draft.notes.push(format!("the profile's hooks and checks between nodes are not added, because they need settings in agent.toml: `ha-cli profile new {profile}` prints them"));
     }
     Ok(())
 }

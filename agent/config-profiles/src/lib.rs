@@ -35,11 +35,12 @@ pub struct Profile {
     pub name: &'static str,
     text: &'static str,
     is_failover_only: bool,
+    includes_hooks: bool,
 }
 
 macro_rules! profiles {
     ($($name:literal),* $(,)?) => {
-        &[$(Profile { name: $name, text: include_str!(concat!("../profiles/", $name, ".toml")), is_failover_only: false }),*]
+        &[$(Profile { name: $name, text: include_str!(concat!("../profiles/", $name, ".toml")), is_failover_only: false, includes_hooks: false }),*]
     };
 }
 
@@ -98,6 +99,21 @@ impl Profile {
             is_failover_only,
             ..self
         }
+    }
+
+    /// Selects the form with the optional hooks and checks between nodes, which need settings in
+    /// each `agent.toml`.
+    #[must_use]
+    pub const fn with_hooks(self, includes_hooks: bool) -> Profile {
+        Profile {
+            includes_hooks,
+            ..self
+        }
+    }
+
+    /// The names of the hooks in this form of the profile.
+    pub fn hooks(&self) -> Vec<&'static str> {
+        self.manual().names_of("[[hook]]")
     }
 
     /// Returns the application's name, which is unique among the profiles.
@@ -160,6 +176,7 @@ impl Profile {
         let values = self.values(&self.settings_by_label(), given)?;
         let label = self.default_labels().first().copied().unwrap_or_default();
         let text = self
+            .with_hooks(true)
             .template("setup")
             .render(&values, &Servers::Label(label));
         let text = self.in_form(text)?;
@@ -199,7 +216,11 @@ impl Profile {
         } else {
             "balancing"
         };
-        Template::new(self.text, &[purpose, form])
+        let mut conditions = vec![purpose, form];
+        if self.includes_hooks {
+            conditions.push("hooks");
+        }
+        Template::new(self.text, &conditions)
     }
 
     fn header_value(&self, key: &str) -> &'static str {

@@ -51,6 +51,14 @@ impl Template {
         self.header().filter_map(Setting::parse).collect()
     }
 
+    /// The names of the tables with this header. Each table of a template begins with its name.
+    pub(crate) fn names_of(&self, header: &str) -> Vec<&'static str> {
+        let tables = self.0.windows(2).filter(|pair| pair[0].starts_with(header));
+        tables
+            .filter_map(|pair| pair[1].split('"').nth(1))
+            .collect()
+    }
+
     /// Generates the text. Only the placeholders of this template's own settings are replaced.
     pub(crate) fn render(&self, values: &[(Setting, String)], servers: &Servers) -> String {
         let mut written = String::new();

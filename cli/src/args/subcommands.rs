@@ -227,6 +227,9 @@ pub enum ProfileCommand {
         /// Do not balance: the VIP owner serves all clients, and the other servers stand by
         #[arg(long)]
         failover_only: bool,
+        /// Include the profile's hooks, which need settings in each node's agent.toml
+        #[arg(long)]
+        hooks: bool,
     },
 }
 

@@ -39,6 +39,16 @@ fn the_failover_only_form_needs_no_nodes() {
 }
 
 #[test]
+fn the_hooks_are_included_or_reported_as_missing() {
+    let line = "profile new dispatcher-suite --set virtual_ip=10.0.0.100/24 --set nodes=a";
+    let asked = Vec::from_iter(line.split(' '));
+    run("", &asked).assert_err(&["spoc-knows-management", "--hooks"]);
+    let with_hooks = run("", &[&asked[..], &["--hooks"]].concat());
+    with_hooks.assert_out(&["[[hook]]"]);
+    with_hooks.assert_err(&["agent.toml"]);
+}
+
+#[test]
 fn missing_settings_are_reported_with_an_example() {
     let ran = run("", &["profile", "new", "imagenow", "--set", "nodes=a b"]);
     ran.assert_exactly(2, "");

@@ -610,3 +610,21 @@ fn an_edit_keeps_oauth_the_region_and_the_proxy_login() {
         );
     }
 }
+
+#[test]
+fn the_form_of_a_new_service_names_the_hooks_that_the_cluster_lacks() {
+    let notes = |profile: &str, text: &str| {
+        let job = Job::AddService {
+            profile: profile.into(),
+        };
+        job.form(text, &Default::default()).unwrap().notes.concat()
+    };
+    for profile in ["dispatcher-suite", "paragon-management"] {
+        assert!(notes(profile, SITE).contains("spoc-knows-management"));
+    }
+    assert_eq!(notes("phoenix", SITE), "");
+    let suite = ha_config_profiles::find("dispatcher-suite").unwrap();
+    let address = ("virtual_ip".to_owned(), "10.0.0.100/24".to_owned());
+    let after_setup = suite.write_by_label(&[address]).unwrap();
+    assert_eq!(notes("paragon-management", &after_setup), "");
+}
