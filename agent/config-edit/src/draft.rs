@@ -2,7 +2,7 @@
 
 use crate::form::{Field, Input, Place, Result, one_of};
 use crate::tree;
-use ha_core::model::{Backend, ClusterConfig, DisplayNames, Role};
+use ha_core::model::{Backend, ClusterConfig, DisplayNames, Role, TimingSettings};
 use ha_core::state::notify::ChannelHealth;
 use std::collections::BTreeSet;
 use toml_edit::{DocumentMut, Item};
@@ -18,6 +18,8 @@ pub struct Members {
     pub(crate) lacks_display_names: bool,
     /// The same holds for the periodic tests of channels.
     pub(crate) lacks_channel_tests: bool,
+    /// The same holds for the goal of a timing change.
+    pub(crate) lacks_planned_timing: bool,
 }
 
 impl Members {
@@ -42,6 +44,7 @@ impl Members {
     pub fn at_version(mut self, active: u32) -> Members {
         self.lacks_display_names = active < DisplayNames::SINCE.0;
         self.lacks_channel_tests = active < ChannelHealth::SINCE.0;
+        self.lacks_planned_timing = active < TimingSettings::PLANNED_SINCE.0;
         self
     }
 

@@ -14,6 +14,7 @@ pub mod rebalance;
 pub mod removal;
 pub mod settings;
 pub mod summary;
+pub mod timing;
 pub mod tokens;
 pub mod tools;
 pub mod users;

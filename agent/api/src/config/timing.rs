@@ -63,6 +63,15 @@ impl ClusterTiming {
                 let remedy = "start or restart the agents that `ha-cli status` names, until it reports no timing change, then apply again";
                 return Err(problem("on_quorum_loss", found, remedy.to_owned()));
             }
+            // The cluster must not give up serving without quorum for a change that it would refuse.
+            if !self.is_kept
+                && parsed.config.planned_timing != facts.config.planned_timing
+                && let Some(&planned) = parsed.config.planned_timing.as_deref()
+                && let Some((obstacle, remedy)) = self.member_obstacle(facts, planned)
+            {
+                let found = format!("a change to {}, but {obstacle}", show(planned));
+                return Err(problem("planned_timing", found, remedy));
+            }
             return Ok(None);
         }
         let Some((obstacle, remedy)) = self.obstacle(facts, &parsed.config, to) else {
@@ -118,8 +127,14 @@ impl ClusterTiming {
         if let Some(steps) = steps_without_survivors(facts, config) {
             let obstacle =
                 "on_quorum_loss = \"serve\" needs the same timing on all nodes at all times";
-            return Some((obstacle.to_owned(), steps));
+            let remedy = format!("use Settings > Timing in the web UI, or {steps}");
+            return Some((obstacle.to_owned(), remedy));
         }
+        self.member_obstacle(facts, to)
+    }
+
+    /// Why a member cannot adopt `to`, and the remedy.
+    fn member_obstacle(&self, facts: &Facts, to: TimingSettings) -> Option<(String, String)> {
         facts.members.values().find_map(|member| {
             let node = &member.name;
             let Some(report) = self.reachable.get(&member.id) else {
@@ -218,7 +233,13 @@ pub(crate) fn remaining(facts: &Facts, snapshot: &ControllerStatus) -> Option<Ti
 
 /// The warning about an incomplete change.
 pub(crate) fn progress(facts: &Facts, snapshot: &ControllerStatus) -> Option<String> {
-    let (change, nodes) = (facts.timing_change?, remaining(facts, snapshot)?);
+    let Some(nodes) = remaining(facts, snapshot) else {
+        let planned = show(*facts.config.planned_timing.as_deref()?);
+        return Some(format!(
+            "the timing change to {planned} is incomplete, and serving without quorum is suspended: finish it under Settings > Timing in the web UI, or apply on_quorum_loss = \"serve\" without `planned_timing`"
+        ));
+    };
+    let change = facts.timing_change?;
     let list = |names: &[String]| (!names.is_empty()).then(|| names.join(", "));
     let remains = match (list(&nodes.unconfirmed), list(&nodes.to_restart)) {
         (Some(nodes), _) => format!(

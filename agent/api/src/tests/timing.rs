@@ -93,6 +93,21 @@ async fn the_status_names_the_nodes_that_a_change_waits_for() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_status_warns_until_a_planned_change_has_ended() {
+    let cluster = TestCluster::start(3, SITE).await;
+    let plan = "planned_timing = 'lan', planned_failover_timeout = '1s'";
+    for keys in [plan.to_owned(), format!("{plan}, failover_timeout = '1s'")] {
+        assert_eq!(change(&cluster, &keys).await.problems, []);
+        let text = remains(&cluster).await.unwrap();
+        assert!(text.contains("suspended"), "{text}");
+    }
+    let serve = "on_quorum_loss = 'serve'";
+    assert_refused(&cluster, &format!("{plan}, {serve}"), "a planned timing").await;
+    assert_eq!(change(&cluster, serve).await.problems, []);
+    assert_eq!(remains(&cluster).await, None);
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_unsafe_change_is_refused() {
     let cluster = TestCluster::start(3, &site_with("timing = 'wan'").text).await;
     assert_refused(&cluster, "failover_timeout = '1s'", "at least 2s").await;
@@ -105,9 +120,11 @@ async fn an_unsafe_change_is_refused() {
     cluster.set_fence_minimum(3, Duration::from_millis(1600));
     sleep(SETTLE).await;
     assert_refused(&cluster, "timing = 'lan'", "fence of node-3").await;
+    assert_refused(&cluster, "planned_timing = 'lan'", "fence of node-3").await;
     cluster.isolate(3);
     sleep(SETTLE).await;
     assert_refused(&cluster, "failover_timeout = '3s'", "node-3 is unreachable").await;
+    assert_refused(&cluster, "planned_timing = 'wan'", "node-3 is unreachable").await;
     assert_eq!(cluster.status(1).await.config_version, 1);
 }
 

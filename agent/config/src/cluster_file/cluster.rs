@@ -7,7 +7,7 @@ use crate::values::{Aliased, NAME_REMEDY, is_name};
 use ha_core::base::text::validation_error;
 use ha_core::model::{
     BINDINGS_LIMIT, BINDINGS_MAX, CERTIFICATE_LIFETIME, CLUSTER_NAME, ClusterConfig,
-    FAILBACK_AFTER, Failback, OnMove, OnQuorumLoss, Timing, VOTER_TIMEOUT_MIN,
+    FAILBACK_AFTER, Failback, OnMove, OnQuorumLoss, Timing, TimingSettings, VOTER_TIMEOUT_MIN,
 };
 use serde::Deserialize;
 use std::time::Duration;
@@ -30,6 +30,11 @@ pub struct RawClusterTable {
     pub failover_timeout: Option<Spanned<ConfigDuration>>,
     /// Alias of `failover_timeout`.
     pub promise: Option<Spanned<ConfigDuration>>,
+    /// The goal of a timing change for which `on_quorum_loss = "serve"` is suspended. The web UI
+    /// sets and removes it. It changes no timer, and the status warns while it is set.
+    pub planned_timing: Option<Spanned<String>>,
+    /// The failover timeout of that change. Default: set by `planned_timing`.
+    pub planned_failover_timeout: Option<Spanned<ConfigDuration>>,
     /// With `"auto"`, the VIPs return to the preferred node. With `"never"` or `"manual"`, they
     /// stay until their owner fails or you move them. Default: `"never"`.
     pub failback: Option<Spanned<String>>,
@@ -64,37 +69,14 @@ pub(crate) fn parse(
     checker: &mut Checker<'_>,
     raw: RawClusterTable,
 ) -> (ClusterConfig, Option<Timing>, Option<Duration>) {
-    let timing = raw.timing.as_ref().map(|_| {
-        checker.choice(
-            "cluster.timing",
-            raw.timing.as_ref(),
-            &[
-                ("lan", Timing::Lan),
-                ("fast", Timing::Fast),
-                ("wan", Timing::Wan),
-            ],
-            Timing::default(),
-        )
-    });
+    let timing = parse_timing(checker, "cluster.timing", raw.timing.as_ref());
+    let planned_timing = parse_plan(checker, &raw);
     let names = [
         ("failover_timeout", &raw.failover_timeout),
         ("promise", &raw.promise),
     ];
     let Aliased { key, value } = checker.aliased("cluster", names);
-    let failover_timeout = value.map(|p| (p.span().start, p.get_ref().0));
-    if let Some((at, p)) = failover_timeout
-        && (p < timing.unwrap_or_default().failover_timeout() || p > Timing::FAILOVER_TIMEOUT_MAX)
-    {
-        checker.problem(
-            at,
-            &key,
-            format!("{p:?}"),
-            format!(
-                "use {:?} to 10s",
-                timing.unwrap_or_default().failover_timeout()
-            ),
-        );
-    }
+    let failover_timeout = parse_timeout(checker, &key, value, timing.unwrap_or_default());
     let word = checker.choice(
         "cluster.failback",
         raw.failback.as_ref(),
@@ -186,6 +168,16 @@ pub(crate) fn parse(
         &[OnQuorumLoss::Stop, OnQuorumLoss::Serve].map(|o| (o.word(), o)),
         OnQuorumLoss::default(),
     );
+    if on_quorum_loss == OnQuorumLoss::Serve
+        && let Some(planned) = &raw.planned_timing
+    {
+        checker.problem(
+            planned.span().start,
+            "cluster.planned_timing",
+            "a planned timing together with on_quorum_loss = \"serve\"",
+            "remove `planned_timing` and `planned_failover_timeout` when you return to \"serve\"",
+        );
+    }
     let on_move = checker.choice(
         "cluster.on_move",
         raw.on_move.as_ref(),
@@ -195,6 +187,7 @@ pub(crate) fn parse(
     let config = ClusterConfig {
         name,
         on_move,
+        planned_timing: planned_timing.map(Box::new),
         on_quorum_loss,
         failback,
         bindings_max,
@@ -203,5 +196,49 @@ pub(crate) fn parse(
         journal: history::parse(checker, &history.key, history.value.map(Spanned::get_ref)),
         ..ClusterConfig::default()
     };
-    (config, timing, failover_timeout.map(|(_, p)| p))
+    (config, timing, failover_timeout)
+}
+
+fn parse_timing(
+    checker: &mut Checker<'_>,
+    key: &str,
+    word: Option<&Spanned<String>>,
+) -> Option<Timing> {
+    let choices = [Timing::Lan, Timing::Fast, Timing::Wan].map(|t| (t.word(), t));
+    word.map(|_| checker.choice(key, word, &choices, Timing::default()))
+}
+
+fn parse_timeout(
+    checker: &mut Checker<'_>,
+    key: &str,
+    value: Option<&Spanned<ConfigDuration>>,
+    timing: Timing,
+) -> Option<Duration> {
+    let value = value?;
+    let timeout = value.get_ref().0;
+    let least = timing.failover_timeout();
+    if !(least..=Timing::FAILOVER_TIMEOUT_MAX).contains(&timeout) {
+        let remedy = format!("use {least:?} to 10s");
+        checker.problem(value.span().start, key, format!("{timeout:?}"), remedy);
+    }
+    Some(timeout)
+}
+
+fn parse_plan(checker: &mut Checker<'_>, raw: &RawClusterTable) -> Option<TimingSettings> {
+    const TIMEOUT_KEY: &str = "cluster.planned_failover_timeout";
+    let timing = parse_timing(
+        checker,
+        "cluster.planned_timing",
+        raw.planned_timing.as_ref(),
+    );
+    let timeout = raw.planned_failover_timeout.as_ref();
+    let Some(timing) = timing else {
+        if let Some(timeout) = timeout {
+            let found = "a timeout without `planned_timing`";
+            checker.problem(timeout.span().start, TIMEOUT_KEY, found, "remove it");
+        }
+        return None;
+    };
+    let timeout = parse_timeout(checker, TIMEOUT_KEY, timeout, timing);
+    Some(TimingSettings::from(timing).with(None, timeout))
 }

@@ -13,7 +13,7 @@ use crate::response::{self, HttpResponse, status_of};
 use crate::view::directory::{TEST_PASSWORD, test_result};
 use crate::view::edit::{EditPage, Review, applied};
 use crate::view::fields::FieldError;
-use crate::view::templates;
+use crate::view::{templates, timing};
 use ha_config_edit::{
     EditError, EditForm, Edited, FILE, Input, Job, Members, Place, SECRET_FIELDS, Setting, Values,
     plan_directory_test,
@@ -396,6 +396,9 @@ impl<'a> Edit<'a> {
     fn done(&self) -> HttpResponse {
         for name in SECRET_FIELDS {
             held::forget(self.state.get(held::field(name)));
+        }
+        if self.job == Job::ChangeSetting(Setting::Timing) {
+            return response::see_other(timing::URL);
         }
         response::see_other(&self.page().applied_url())
     }
