@@ -39,7 +39,8 @@ const RUN_EXAMPLES: &str = "Examples:
 const SELFTEST_EXAMPLES: &str = "Examples:
   ha-agent selftest --address 10.0.0.99 --peer 10.0.0.2
   ha-agent selftest --connect 10.0.0.99                  # then, on 10.0.0.2
-  ha-agent selftest --vip native --address 10.0.0.99 --peer 10.0.0.2   # Windows without Npcap";
+  # On Windows without Npcap:
+  ha-agent selftest --vip native --address 10.0.0.99 --peer 10.0.0.2";
 const PREFLIGHT_EXAMPLES: &str = "Examples:
   ha-agent preflight --cluster /etc/ha-agent/cluster.toml  # before init
   ha-agent preflight --member 10.0.0.1:7400                # before join";

@@ -3,7 +3,7 @@
 use clap::CommandFactory as _;
 
 use super::Cli;
-use crate::fold::fold_line;
+use crate::fold::{fold_line, fold_under_column};
 
 /// The commands of `ha-cli --help`, which must fit 24 lines of 80 columns.
 const COMMON: &[&str] = &[
@@ -110,12 +110,32 @@ pub fn with_examples() -> clap::Command {
 /// the help keeps whole lines.
 pub fn command(width: Option<usize>) -> clap::Command {
     let cli = with_examples().term_width(width.unwrap_or(0));
+    let cli = cli.mut_subcommands(|child| keep_examples_whole(child, width));
     let list = command_list(&cli, &[("Common", COMMON)], width);
     cli.help_template(format!("{{usage-heading}} {{usage}}\n{list}{{after-help}}"))
         .after_help(
             "`ha-cli help COMMAND` shows a command's options and examples.\n\
          `ha-cli help --all` lists all commands, the global options and the exit codes.",
         )
+}
+
+/// Moves the text after the options into the template, where clap does not fold it. A folded
+/// example would run without its tail when it is pasted.
+fn keep_examples_whole(command: clap::Command, width: Option<usize>) -> clap::Command {
+    let command = command.mut_subcommands(|child| keep_examples_whole(child, width));
+    let Some((text, width)) = command.get_after_help().map(ToString::to_string).zip(width) else {
+        return command;
+    };
+    let mut template = "{about-with-newline}\n{usage-heading} {usage}\n\n{all-args}".to_owned();
+    for section in text.split("\n\n") {
+        template += "\n\n";
+        if section.starts_with("Examples:") {
+            template += section;
+        } else {
+            template += &fold_under_column(section, width);
+        }
+    }
+    command.help_template(template)
 }
 
 /// The parser whose help is the output of `help --all`.

@@ -55,6 +55,7 @@ pub(super) fn print_result(ctx: &Context, ended: &IncidentStatus) -> Result<Exit
         } = ended;
         let action = display_name(&ended.action);
         ctx.out
+            .unfolded()
             .line(&format!("{node}: {action} succeeded: {output}"))?;
     }
     Ok(Exit::Done)

@@ -12,6 +12,15 @@ fn the_help_fits_one_screen() {
 }
 
 #[test]
+fn an_example_stays_on_one_line() {
+    let help = on_terminal("", 40, &["help", "drain"]);
+    assert!(
+        help.contains("ha-cli drain node-2 --deadline 30m --then maintenance"),
+        "{help}"
+    );
+}
+
+#[test]
 fn only_a_terminal_gets_folded_lines() {
     let mock = Mock::with(|state| {
         state.status = sample_status();
@@ -29,7 +38,8 @@ fn only_a_terminal_gets_folded_lines() {
         let words = Vec::from_iter(line.split(' '));
         for columns in [60, 80] {
             let shown = on_terminal(&mock.address, columns, &words);
-            assert!(widest(&shown) <= usize::from(columns), "{shown}");
+            let (folded, _) = shown.split_once("Examples:").unwrap_or((&shown, ""));
+            assert!(widest(folded) <= usize::from(columns), "{shown}");
         }
         assert!(widest(&mock.run(&words).out) > 80, "{line}");
     }

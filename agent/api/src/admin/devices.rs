@@ -4,7 +4,7 @@
 use ha_core::base::id::ServerId;
 use ha_core::base::network::Network;
 use ha_core::base::time::Timestamp;
-use ha_core::routing::view::Routes;
+use ha_core::routing::view::{ClientKind, Routes};
 use ha_core::state::Facts;
 use ha_core::state::stick::StickTable;
 use ha_proto::control as pb;
@@ -49,6 +49,8 @@ pub(super) fn sticky<'a>(
             let place = backend
                 .pinned(key.client)
                 .or_else(|| backend.named_by(entry))?;
+            let is_usable = |i: usize| backend.servers[i].accepts(ClientKind::Bound);
+            let place = backend.in_place_of(place, is_usable).unwrap_or(place);
             Some(Usage {
                 client: Network::of(key.client, prefix),
                 server: Some(backend.servers.get(place)?.id),

@@ -78,6 +78,7 @@ impl SessionService {
             offset: r.offset as usize,
             limit: limit.min(DEVICES_MAX) as usize,
         };
+        let overlay = cx.survivor_overlay().await;
         let permit = self.sorter.reserve(true)?;
         let direct = self
             .direct
@@ -101,7 +102,7 @@ impl SessionService {
         let stick = cx.consensus.sticky_sessions();
         let now = cx.env.clock.expiry_time();
         let list = move || {
-            let routes = Routes::from_facts(&facts, &Overlay::default());
+            let routes = Routes::from_facts(&facts, &overlay);
             let proxied = own
                 .into_iter()
                 .chain(carried.iter().map(|s| s.info(&routes)));

@@ -17,10 +17,13 @@ const VIP_MODES: [VipMode; 4] = [
 ];
 
 const EXAMPLES: &str = "Examples:
-  ha-agent setup --profile paragon --virtual-ip 10.0.0.100/24        # on the first server
-  ha-cli token create                                                # prints the next line
-  ha-agent setup --join 10.0.0.1:7400 --token TOKEN --profile paragon  # on each other server
-  ha-agent setup --restore FILE --profile paragon                    # after losing all servers";
+  # On the first server. The second command prints the one for the others.
+  ha-agent setup --profile paragon --virtual-ip 10.0.0.100/24
+  ha-cli token create
+  # On each other server:
+  ha-agent setup --join 10.0.0.1:7400 --token TOKEN --profile paragon
+  # After losing all servers:
+  ha-agent setup --restore FILE --profile paragon";
 
 // No `Debug`, which would print the token.
 #[derive(clap::Args, Default)]

@@ -150,10 +150,12 @@ fn card(frame: Frame<'_>, channel: &NotifyInfo, attempts: &[NotifyAttempt]) -> M
 
 fn badge(channel: &NotifyInfo, latest: Option<&NotifyAttempt>) -> Markup {
     // `failed` does not cover a test that a user sent.
-    let is_failing = !channel.failed.is_empty() || latest.is_some_and(|a| !a.is_accepted);
+    let is_failing =
+        !channel.failed.is_empty() || latest.is_some_and(|a| a.is_test && !a.is_accepted);
     html! {
         @if is_failing { span.badge.bad { "Failing" } }
         @else if channel.waiting > 0 { span.badge.warning { (count(channel.waiting, "event")) " queued" } }
+        @else if latest.is_some_and(|a| !a.error.is_empty()) { span.badge.warning { "Last attempt had an error" } }
         @else if latest.is_some() { span.badge.good { "Working" } }
         @else { span.badge { "No recent message" } }
     }

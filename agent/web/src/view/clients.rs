@@ -160,7 +160,7 @@ fn whereis(status: &StatusReply, client: &str, found: &WhereisReply, now_ms: u64
                 div.card {
                     p {
                         "The client was assigned to " strong { (server_link(status, &b.server)) } " " (age(b.bound_at_ms, now_ms)) " ago."
-                        @if !b.usable { " " span.warning { "That server is unavailable, so the next connection goes to another one, if there is one." } }
+                        @if !b.usable { " " span.warning { "That server is unavailable now." } }
                     }
                     details {
                         summary { "Sticky session" }

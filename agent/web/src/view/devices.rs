@@ -64,6 +64,7 @@ fn row(status: &StatusReply, device: &Device) -> Markup {
             }
             td {
                 @if device.open > 0 { span.badge.good { (grouped(device.open)) " open" } }
+                @else if address != device.client { span.quiet { "Sticky subnet" } }
                 @else { span.quiet { "Idle" } }
             }
         }
