@@ -75,7 +75,8 @@ pub(crate) async fn set_state(
     }
     // A 0.1 client sends neither field, and has no `yes` to confirm with.
     let can_confirm = r.asked.is_some() || r.expect_order.is_some();
-    if to == Destination::RaftLog && can_confirm && !r.force && !r.yes {
+    let takes_out = order.state != AdminState::Ready;
+    if to == Destination::RaftLog && takes_out && can_confirm && !r.force && !r.yes {
         let checks = cx.controller_status(cx.env.clock.now()).await?.checks;
         let is_silent = |id: ServerId| checks.get(&id).is_some_and(|(_, _, is_silent)| *is_silent);
         let short = facts.shortages(&target, &order, began, is_silent);

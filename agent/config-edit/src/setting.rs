@@ -251,6 +251,13 @@ mod tests {
     }
 
     #[test]
+    fn a_new_timeout_keeps_the_planned_timing() {
+        let head = "cluster.planned_timing = 'wan'";
+        let new = edit(head, Setting::Timing, "failover_timeout", "5s").unwrap();
+        assert_eq!(new.config.planned_timing.unwrap().timing, Timing::Wan);
+    }
+
+    #[test]
     fn the_quorum_policy_is_written() {
         let new = edit("", Setting::QuorumPolicy, "policy", "serve").unwrap();
         assert_eq!(new.config.on_quorum_loss, OnQuorumLoss::Serve);

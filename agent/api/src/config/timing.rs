@@ -236,7 +236,7 @@ pub(crate) fn progress(facts: &Facts, snapshot: &ControllerStatus) -> Option<Str
     let Some(nodes) = remaining(facts, snapshot) else {
         let planned = show(*facts.config.planned_timing.as_deref()?);
         return Some(format!(
-            "the timing change to {planned} is incomplete, and serving without quorum is suspended: finish it under Settings > Timing in the web UI, or apply on_quorum_loss = \"serve\" without `planned_timing`"
+            "the timing change to {planned} is incomplete, and serving without quorum is suspended: finish it under Settings > Timing in the web UI, or apply that timing and then on_quorum_loss = \"serve\" without the `planned_` keys"
         ));
     };
     let change = facts.timing_change?;

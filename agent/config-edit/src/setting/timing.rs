@@ -35,12 +35,11 @@ fn timeout_key(draft: &Draft) -> Option<&'static str> {
 }
 
 pub(super) fn form(draft: &Draft) -> EditForm {
-    let timing = current_timing(draft);
+    let (timing, raised) = match draft.config.planned_timing.as_deref() {
+        Some(&planned) => (planned.timing, raised_timeout(planned)),
+        None => (current_timing(draft), current_raised_timeout(draft)),
+    };
     let choices = [Timing::Lan, Timing::Wan, Timing::Fast].map(|t| (t.word(), timing_label(t)));
-    // A timeout that only repeats the default must follow a new timing.
-    let raised = timeout_key(draft)
-        .map(|key| cluster_value(draft, key))
-        .filter(|text| parse_duration(text).ok() != Some(timing.failover_timeout()));
     let fields = vec![
         Field::new("timing", "Type of machine", Input::choice(choices))
             .value(timing.word())
@@ -99,11 +98,7 @@ pub(super) fn take_step(draft: &mut Draft, step: TimingStep) -> Result<()> {
         return Err(Place::Form.error("no timing change is planned"));
     };
     match step {
-        TimingStep::Apply => {
-            let is_raised = planned != TimingSettings::from(planned.timing);
-            let timeout = is_raised.then(|| format_duration(planned.failover_timeout));
-            write(draft, planned.timing, timeout);
-        }
+        TimingStep::Apply => write(draft, planned.timing, raised_timeout(planned)),
         TimingStep::End(policy) => {
             tree::set(cluster(draft), "on_quorum_loss", Some(policy.word().into()));
             remove_plan(draft);
@@ -135,4 +130,16 @@ fn write(draft: &mut Draft, timing: Timing, timeout: Option<String>) {
 
 fn current_timing(draft: &Draft) -> Timing {
     Timing::from_word(&cluster_value(draft, "timing")).unwrap_or_default()
+}
+
+/// A timeout that only repeats the default is left out, because it must follow a new timing.
+fn current_raised_timeout(draft: &Draft) -> Option<String> {
+    let text = cluster_value(draft, timeout_key(draft)?);
+    let default = current_timing(draft).failover_timeout();
+    (parse_duration(&text).ok() != Some(default)).then_some(text)
+}
+
+fn raised_timeout(settings: TimingSettings) -> Option<String> {
+    let is_raised = settings.failover_timeout != settings.timing.failover_timeout();
+    is_raised.then(|| format_duration(settings.failover_timeout))
 }

@@ -109,7 +109,8 @@ impl Guide {
             html! {
                 li.done[stage < current].current[stage == current] {
                     strong { (title) }
-                    @if stage == current { (instructions) }
+                    // An earlier change may still await its restarts.
+                    @if stage == current || stage == Stage::Restart { (instructions) }
                 }
             }
         };

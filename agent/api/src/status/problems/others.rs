@@ -89,7 +89,7 @@ impl Grouping<'_> {
                 "Restart ha-agent on {}, one node at a time and the VIP owner last.",
                 left.to_restart.join(", ")
             ),
-            None if is_suspended => "Finish it in the web UI, under Settings > Timing.".to_owned(),
+            None if is_suspended => "Finish it in the web UI, under Settings > Timing. Or use `ha-cli config edit` to apply the planned timing, and then to restore \"serve\".".to_owned(),
             _ => String::new(),
         };
         let effect = if is_suspended {
