@@ -1,7 +1,7 @@
 //! Names the programs and machines whose failure left a service without a server.
 //!
 //! The history stores only that no server served. The details come from the event log, for as long
-//! as it keeps them, and the names from the current configuration.
+//! as it keeps them.
 
 use crate::name_list::listed;
 use ha_core::base::time::Timestamp;
@@ -16,17 +16,20 @@ use std::time::Duration;
 
 /// The event of a verdict can be slightly outside the period that the verdict begins or ends.
 const LOGGED_WITHIN: Duration = Duration::from_secs(1);
+/// A period begins with the first failed check, and the verdict takes several. A server that goes
+/// DOWN later than this did not cause the period.
+const VERDICT_WITHIN: Duration = Duration::from_secs(120);
 
 pub(super) struct Failures<'a> {
     facts: &'a Facts,
-    /// Newest first.
-    by_backend: BTreeMap<&'a str, Vec<Failure<'a>>>,
+    by_backend: BTreeMap<&'a str, ByServer<'a>>,
 }
+
+/// Each server's failures, newest first.
+type ByServer<'a> = BTreeMap<&'a str, Vec<Failure<'a>>>;
 
 /// A time in which a server was DOWN.
 struct Failure<'a> {
-    /// As `backend/server`.
-    server: &'a str,
     machine: &'a str,
     program: &'a str,
     symptom: &'static str,
@@ -37,7 +40,7 @@ struct Failure<'a> {
 impl<'a> Failures<'a> {
     pub(super) fn of(facts: &'a Facts) -> Self {
         let names = &facts.config.display_names;
-        let mut by_backend: BTreeMap<&str, Vec<Failure<'_>>> = BTreeMap::new();
+        let mut by_backend: BTreeMap<&str, ByServer<'_>> = BTreeMap::new();
         let mut next_change = BTreeMap::new();
         for event in Vec::from_iter(facts.events.kept()).into_iter().rev() {
             if let EventKind::ServerWentUp { server, .. } = &event.what {
@@ -49,8 +52,8 @@ impl<'a> Failures<'a> {
                 let program = place
                     .failed_port(why)
                     .and_then(|port| names.port_name(backend, port));
-                by_backend.entry(backend).or_default().push(Failure {
-                    server,
+                let by_server = by_backend.entry(backend).or_default();
+                by_server.entry(server.as_str()).or_default().push(Failure {
                     machine: place.server.node.as_deref().unwrap_or(&place.server.name),
                     program: program.unwrap_or(names.backend_name(backend)),
                     symptom: symptom(why),
@@ -62,13 +65,18 @@ impl<'a> Failures<'a> {
         Failures { facts, by_backend }
     }
 
-    /// Explains a period without a server. `None` if the configuration has no name to add.
+    /// Explains a period without a server. `None` if no details are known.
     pub(super) fn explain(&self, service: &Service, period: Period) -> Option<String> {
+        if period.end < self.facts.events.kept().next()?.at {
+            return None;
+        }
         if service.is_floating_ip {
             let program = self.local_program(&service.name)?;
             return Some(format!("{program} was not answering on the VIP owner."));
         }
-        let config = &self.facts.config;
+        // The service may have had other backends or servers at the time.
+        let version = self.facts.history.iter().rfind(|v| v.at <= period.start);
+        let config = version.map_or(&self.facts.config, |v| &v.config);
         let frontend = config.frontends.iter().find(|f| f.name == service.name)?;
         let backends = config.backends_behind(frontend);
         let behind = config
@@ -95,20 +103,18 @@ impl<'a> Failures<'a> {
         Some(describe(&failed, have_all_failed))
     }
 
-    /// The first failure of each server that was DOWN in `period`.
+    /// The first failure of each server that was DOWN at the start of `period`, or soon after.
     fn during(&self, backends: &[&str], period: Period) -> Vec<&Failure<'a>> {
-        let mut first = BTreeMap::new();
-        for failure in backends
-            .iter()
-            .filter_map(|b| self.by_backend.get(*b))
-            .flatten()
-        {
-            let had_ended = failure.until.is_some_and(|until| until <= period.start);
-            if !had_ended && failure.since <= period.end + LOGGED_WITHIN {
-                first.insert(failure.server, failure);
+        let latest = period.end.min(period.start + VERDICT_WITHIN) + LOGGED_WITHIN;
+        let mut found = Vec::new();
+        for by_server in backends.iter().filter_map(|b| self.by_backend.get(*b)) {
+            for failures in by_server.values() {
+                let not_ended =
+                    failures.partition_point(|f| f.until.is_none_or(|until| until > period.start));
+                found.extend(failures[..not_ended].last().filter(|f| f.since <= latest));
             }
         }
-        first.into_values().collect()
+        found
     }
 
     /// The program behind a floating IP's check, if the check tests only one.
