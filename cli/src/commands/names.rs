@@ -44,6 +44,7 @@ pub(super) async fn prepare(ctx: &mut Context, command: &mut Command) -> Result<
     }
     let status = match ctx.cluster.status().await {
         Ok(status) => status,
+        Err(failure) if failure.exit == Exit::Unreachable => return Err(failure),
         Err(failure)
             if argument
                 .as_ref()

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use ha_core::base::units::measured;
+
 use super::Context;
 use super::trust::with_hint;
 use crate::args::NotifyCommand;
@@ -73,8 +75,8 @@ async fn test(ctx: &mut Context, name: String) -> Result<Exit, Failure> {
         )));
     }
     if !ctx.out.is_json() {
-        let took = tested.took_ms;
-        let line = format!("{}: sent by {} in {took} ms", tested.to, tested.node);
+        let took = measured(tested.took_ms);
+        let line = format!("{}: sent by {} in {took}", tested.to, tested.node);
         ctx.out.line(&line)?;
     }
     Ok(Exit::Done)

@@ -56,8 +56,11 @@ pub(super) fn render(
             text.push_str(&table.render(painter, width));
         }
     }
+    let mut omitted = Vec::from_iter(LESSER_COLUMNS.into_iter().filter(|c| omitted.contains(c)));
+    if !wide && status.problems.iter().any(|p| p.details().next().is_some()) {
+        omitted.push("the problems' details");
+    }
     if !omitted.is_empty() {
-        let omitted = Vec::from_iter(LESSER_COLUMNS.into_iter().filter(|c| omitted.contains(c)));
         let hint = format!("`ha-cli status --wide` also shows {}.", omitted.join(", "));
         text.push_str(&format!(
             "\n{}\n",

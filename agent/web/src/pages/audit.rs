@@ -26,14 +26,7 @@ pub async fn show(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
     let names = Names::of(&super::change::status(request).await.unwrap_or_default());
     let mut tail = Tail {
         grep: search_text(grep),
-        identifier: [&names.servers, &names.backends, &names.services]
-            .into_iter()
-            .find_map(|catalogue| {
-                catalogue
-                    .identifier(grep)
-                    .ok()
-                    .filter(|found| *found != grep)
-            }),
+        by_name: NameSearch::of(&names, grep),
         before: request.form.get("before").parse().ok(),
         ..Tail::default()
     };
@@ -59,12 +52,37 @@ pub async fn show(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
     Ok(response::page(StatusCode::OK, page))
 }
 
+/// A search for a display name, in place of which the log has an identifier.
+struct NameSearch<'a> {
+    names: &'a Names,
+    name: &'a str,
+    identifier: &'a str,
+}
+
+impl<'a> NameSearch<'a> {
+    fn of(names: &'a Names, name: &'a str) -> Option<Self> {
+        let catalogues = [&names.servers, &names.backends, &names.services];
+        let mut meanings = catalogues.into_iter().flat_map(|c| c.identifier(name));
+        let identifier = meanings.find(|found| *found != name)?;
+        Some(NameSearch {
+            names,
+            name,
+            identifier,
+        })
+    }
+
+    /// The identifier can be part of another word, so it only selects the lines to parse.
+    fn finds(&self, line: &str) -> bool {
+        let shows_name = |entry: Entry| entry.in_plain_words(self.names).contains(self.name);
+        line.contains(self.identifier) && serde_json::from_str(line).is_ok_and(shows_name)
+    }
+}
+
 /// The last lines that match a search. The log can have 64 MiB, so only these are kept and parsed.
 #[derive(Default)]
 struct Tail<'a> {
     grep: &'a str,
-    /// What the log has in place of `grep`, if that is a display name.
-    identifier: Option<&'a str>,
+    by_name: Option<NameSearch<'a>>,
     /// Selects the entries with a lower number.
     before: Option<u64>,
     partial: String,
@@ -84,7 +102,10 @@ impl Tail<'_> {
             }
             let line = std::mem::take(&mut self.partial);
             let is_in_range = number(&line).is_some_and(|n| self.before.is_none_or(|end| n < end));
-            let is_named = self.identifier.is_some_and(|text| line.contains(text));
+            let is_named = self
+                .by_name
+                .as_ref()
+                .is_some_and(|search| search.finds(&line));
             if is_in_range && (is_named || line.contains(self.grep)) {
                 self.lines.push_front(line);
                 self.has_older |= self.lines.len() > PAGE_SIZE;
@@ -113,6 +134,16 @@ fn number(line: &str) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_name_finds_only_the_entries_that_show_it() {
+        let mut names = Names::default();
+        names.add_server("auth", "Sign-in", "s", "n1");
+        let search = NameSearch::of(&names, "Sign-in").unwrap();
+        let line = |text| format!(r#"{{"n":1,"at":"","kind":"admin","by":"","text":"{text}"}}"#);
+        assert!(search.finds(&line("server auth/s is set to drain")));
+        assert!(!search.finds(&line("authority 1 signs")));
+    }
 
     #[test]
     fn the_pages_of_a_search_follow_each_other() {

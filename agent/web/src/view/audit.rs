@@ -22,7 +22,7 @@ pub struct Entry {
 }
 
 impl Entry {
-    fn in_plain_words(&self, names: &Names) -> String {
+    pub fn in_plain_words(&self, names: &Names) -> String {
         // The log stores a condition as a note with a tag, such as `[was crit]`.
         let note = EventKind::Note {
             kind: self.kind.clone(),

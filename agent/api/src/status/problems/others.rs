@@ -1,10 +1,12 @@
 //! The problems that remain when the nodes and servers have taken their symptoms.
 
 use super::{Grouping, paragraph, words};
+use ha_admin_client::names::server_title;
 use ha_core::control::conditions::ConditionKind::{self, *};
 use ha_core::control::problem::{Card, ProblemKind, Symptom};
 use ha_core::control::vip_probe::VipVerdict;
 use ha_core::model::Severity;
+use ha_core::state::placement;
 use std::collections::BTreeSet;
 
 impl Grouping<'_> {
@@ -191,7 +193,10 @@ impl Grouping<'_> {
                 "Correct the fault on the named node.",
             ),
             DirectFailed => words(
-                format!("Direct mode has a fault on server {subject}."),
+                format!(
+                    "Direct mode has a fault for {}.",
+                    self.server_title(subject)
+                ),
                 "Devices may be unable to use this server.",
                 "Correct the fault on its machine.",
             ),
@@ -270,6 +275,14 @@ impl Grouping<'_> {
             _ => String::new(),
         };
         card
+    }
+
+    fn server_title(&self, path: &str) -> String {
+        let Some(place) = placement::named(self.facts, path) else {
+            return path.to_owned();
+        };
+        let machine = place.server.node.as_ref().unwrap_or(&place.server.name);
+        server_title(self.backend_name(&place.backend.name), machine)
     }
 
     fn maintenance_task(&self, symptom: &Symptom) -> Card {
