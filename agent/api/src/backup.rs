@@ -115,12 +115,13 @@ pub(crate) async fn write_scheduled_backups(
         let mut newest = newest(&config).unwrap_or_default();
         let mut failed = None;
         // The old passphrase may be forgotten, so a new one gets a backup at once.
-        let last_secret = last_secret.get_or_insert_with(|| schedule.secret.clone());
-        if schedule.is_due(newest, now) || *last_secret != schedule.secret {
+        let secret = secret_set_at(&cx.consensus.facts(), &schedule);
+        let last_secret = last_secret.get_or_insert(secret);
+        if schedule.is_due(newest, now) || *last_secret != secret {
             match write(&cx, &config, schedule.clone(), now).await {
                 Ok(()) => {
                     newest = Some(now);
-                    last_secret.clone_from(&schedule.secret);
+                    *last_secret = secret;
                 }
                 Err(why) => failed = Some(why),
             }
@@ -132,6 +133,11 @@ pub(crate) async fn write_scheduled_backups(
             clock.rest(AGAIN).await;
         }
     }
+}
+
+/// Identifies the passphrase, which can change under the same name.
+fn secret_set_at(facts: &Facts, schedule: &BackupSchedule) -> Option<Timestamp> {
+    Some(facts.trust.secrets.get(&schedule.secret)?.since)
 }
 
 /// When the newest backup was written.

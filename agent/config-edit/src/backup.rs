@@ -92,11 +92,6 @@ pub(crate) fn change(draft: &mut Draft, input: &Filled, random: u32) -> Result<V
     }
     let name = generated_name(TABLE, random);
     tree::set(table, "secret", Some(name.as_str().into()));
-    if !is_new {
-        draft
-            .notes
-            .push("The existing backups still need the old passphrase.".to_owned());
-    }
     Ok(vec![NewSecret {
         name,
         value: passphrase.to_owned(),

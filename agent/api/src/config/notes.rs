@@ -61,6 +61,7 @@ pub(crate) fn apply_notes(facts: &Facts, file: &ClusterFile, now: &LiveState) ->
     let own = exposed_ports::warnings_for_members(new, &facts.members).into_iter();
     let mut all: Vec<String> = own.chain(unknown_nodes).chain(gone).collect();
     all.extend(routing_notes(&facts.config, new));
+    all.extend(passphrase_note(&facts.config, new));
     all.extend(owner_probe_note(&facts.config, new));
     all.extend(directory_notes(facts, new));
     all.extend(clientip_notes(facts, new, now));
@@ -226,6 +227,12 @@ fn hook_notes(facts: &Facts, new: &ClusterConfig) -> Vec<String> {
         )
     });
     lines_for.collect()
+}
+
+/// A rollback can return to a passphrase that nobody remembers.
+fn passphrase_note(old: &ClusterConfig, new: &ClusterConfig) -> Option<String> {
+    let is_changed = old.backup.as_ref()?.secret != new.backup.as_ref()?.secret;
+    is_changed.then(|| "scheduled backups get another passphrase: make sure that you know it. The existing backups keep theirs".to_owned())
 }
 
 /// Lists secrets that are referenced but not set.

@@ -197,9 +197,9 @@ pub enum RestoreError {
         why: ha_setup_migrate::BackupError,
     },
     #[error(
-        "the cluster was created from a profile: add `--profile {profile}`, so that this node gets the application's files and actions. Nothing was changed"
+        "the cluster was created from the profile {profile}: use `--profile {profile}`, so that this node gets the application's files and actions. Nothing was changed"
     )]
-    NoProfile { profile: &'static str },
+    NeedsProfile { profile: &'static str },
     #[error(
         "{name} was a witness: restore the backup on a server, and then join this machine. Nothing was changed"
     )]

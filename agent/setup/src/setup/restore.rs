@@ -56,8 +56,10 @@ pub(super) fn preview(
         .history
         .back()
         .and_then(|version| ha_config_profiles::origin(&version.text));
-    if let (None, Some(origin)) = (profile, origin) {
-        return Err(RestoreError::NoProfile {
+    if let Some(origin) = origin
+        && profile.is_none_or(|given| given.name != origin.name)
+    {
+        return Err(RestoreError::NeedsProfile {
             profile: origin.name,
         });
     }
@@ -113,7 +115,20 @@ pub(super) fn notes(request: &Request, config: &AgentConfig) -> Vec<String> {
             .iter()
             .map(|what| format!("agent.toml will LACK {what}")),
     );
+    if !missing.is_empty() && config.files.is_empty() {
+        notes.push("if these belong to an application's profile, add --profile now: see `ha-cli profile list`".to_owned());
+    }
+    notes.extend(
+        returning_users(&backup.facts).map(|users| format!("the restore brings back {users}")),
+    );
     notes
+}
+
+fn returning_users(facts: &Facts) -> Option<String> {
+    let names = Vec::from_iter(facts.trust.users.keys().map(String::as_str)).join(", ");
+    (!names.is_empty()).then(|| {
+        format!("these users, who have access even if you removed them after the backup: {names}")
+    })
 }
 
 /// What is left to do after the restore. `path` is that of `agent.toml`.
@@ -133,9 +148,11 @@ pub(super) fn next_steps(facts: &Facts, config: &AgentConfig, path: &Path) -> St
             "- Bring back {name}: `ha-cli token create --replace {name}` prints the command for it."
         ));
     }
-    let users = Vec::from_iter(facts.trust.users.keys().map(String::as_str)).join(", ");
-    if !users.is_empty() {
-        lines.push(format!("- Review these users, who have access even if you removed them after the backup: {users}."));
+    lines.extend(returning_users(facts).map(|users| format!("- Review {users}.")));
+    if facts.config.backup.is_none() {
+        lines.push(
+            "- Scheduled backups are off. Turn them on under Settings in the web UI.".to_owned(),
+        );
     }
     printable_lines(&lines.join("\n")).into_owned()
 }

@@ -35,7 +35,9 @@ fn a_hook_works_after_the_restore_of_a_released_backup() {
     let by_hand = new.shell(&format!("ha-agent restore {file}"));
     assert!(by_hand.stderr.contains("setup --restore"), "{by_hand:?}");
     let bare = format!("{passphrase} ha-agent setup --restore {file} --name node-1 --yes");
-    new.refuses(&bare, "add `--profile dispatcher-suite`");
+    for wrong in ["", "--profile papercut"] {
+        new.refuses(&format!("{bare} {wrong}"), "`--profile dispatcher-suite`");
+    }
     let restore = format!("{bare} --profile dispatcher-suite {ANSWERS}");
     new.refuses(&format!("{restore} --skip-preflight"), "node-1 is not lost");
 
