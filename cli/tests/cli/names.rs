@@ -59,7 +59,8 @@ fn a_command_accepts_a_name_unless_it_is_ambiguous() {
     mock.run(&["weight", "Phoenix on node-2", "5"])
         .assert_code(0);
     mock.assert_last_request(&["\"app/beta\""]);
-    mock.run(&["unpin", "10.0.7.1", "Phoenix"]).assert_code(0);
+    let unpinned = mock.run(&["unpin", "10.0.7.1", "Phoenix"]);
+    unpinned.assert_failure(7, &["not pinned"]);
     mock.assert_last_request(&["\"app\""]);
 
     mock.state().status.servers[0].node = "node-2".into();
