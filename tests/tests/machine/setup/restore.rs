@@ -26,7 +26,7 @@ fn a_hook_works_after_the_restore_of_a_released_backup() {
     ));
     let config = old.must("ha-cli config show") + OWN_TRIGGER;
     std::fs::write(old.0.path("/opt/download/cluster.toml"), config).expect("a file");
-    old.must("ha-cli apply /opt/download/cluster.toml");
+    old.must("ha-cli apply --yes /opt/download/cluster.toml");
     let file = "/opt/download/site.backup";
     let passphrase = "HA_PASSPHRASE='correct horse'";
     old.must(&format!("{passphrase} ha-cli backup {file}"));
