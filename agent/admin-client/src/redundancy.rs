@@ -116,6 +116,8 @@ fn serving_nodes(status: &StatusReply) -> BTreeMap<&str, BTreeSet<&str>> {
         servers.peek()?;
         let nodes: Option<BTreeSet<&str>> = servers
             .filter(|s| s.serves_clients() || is_spare(status, s))
+            // A machine without power stays UP until enough of its checks have timed out.
+            .filter(|s| !(s.state().is_changing() && is_node_lost(status, s)))
             .map(|s| node_of.get(&s.id).copied())
             .collect();
         Some((frontend.backend.as_str(), nodes?))

@@ -34,6 +34,11 @@ fn the_fault_tolerance_counts_the_servers_except_in_json() {
     let line = "tolerance  0: only node-1 has a usable server of Phoenix";
     mock.run(&["status"]).assert_success(&[line]);
     assert_eq!(mock.json(&["status"]).1["endures"]["deaths"], 2);
+
+    mock.state().status.servers[1].status = "UP 1/3".into();
+    mock.run(&["status"]).assert_success(&["tolerance  1:"]);
+    mock.state().status.nodes[1].state = "unreachable".into();
+    mock.run(&["status"]).assert_success(&[line]);
 }
 
 #[test]
