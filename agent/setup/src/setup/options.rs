@@ -50,7 +50,7 @@ pub struct Options {
     #[arg(long, value_name = "PROTOCOL", value_parser = ["http", "tcp"], requires = "probe_allow", conflicts_with_all = ["join", "cluster"])]
     pub(super) probe_protocol: Option<String>,
     /// Whether the last running server keeps serving when the new cluster has lost quorum
-    /// [default: ask; stop with --yes or without a terminal].
+    /// [default: stop].
     #[arg(long, value_name = "POLICY", value_parser = ["stop", "serve"], conflicts_with_all = ["join", "cluster"])]
     pub(super) on_quorum_loss: Option<String>,
     /// Create a cluster from your own cluster.toml instead of a profile.
