@@ -231,7 +231,9 @@ mod tests {
         let new = parse(&format!("{add} --history"));
         assert!(new.contains("history: true"), "{new}");
         assert_eq!(parse(&format!("{add} --journal")), new);
-        let help = Cli::try_parse_from(words("ha-cli user add -h")).unwrap_err();
+        let help = command(None)
+            .try_get_matches_from(words("ha-cli user add -h"))
+            .unwrap_err();
         assert!(help.to_string().contains("[alias: --journal]"), "{help}");
     }
 
