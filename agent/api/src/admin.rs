@@ -77,7 +77,7 @@ pub(crate) async fn set_state(
     let can_confirm = r.asked.is_some() || r.expect_order.is_some();
     let takes_out = order.state != AdminState::Ready;
     if to == Destination::RaftLog && takes_out && can_confirm && !r.force && !r.yes {
-        let checks = cx.controller_status(cx.env.clock.now()).await?.checks;
+        let checks = cx.check_statuses().await;
         let is_silent = |id: ServerId| checks.get(&id).is_some_and(|(_, _, is_silent)| *is_silent);
         let short = facts.shortages(&target, &order, began, is_silent);
         if !short.is_empty() {

@@ -135,6 +135,21 @@ async fn a_survivor_blames_the_missing_nodes_for_their_servers() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_drain_beside_a_silent_passive_server_needs_confirmation() {
+    let cluster = TestCluster::start(3, &format!("{SITE}expected_up = 2")).await;
+    set_failing(&cluster, 2, true);
+    only_problem(&cluster).await;
+    let drain = pb::SetStateRequest {
+        target: "node-3".to_owned(),
+        state: "drain".to_owned(),
+        expect_order: Some(0),
+        ..Default::default()
+    };
+    let refusal = cluster.admin(1).set_state(drain).await.unwrap_err();
+    assert!(refusal.message().contains("already out"), "{refusal}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_silent_passive_server_is_not_simply_to_be_started() {
     let cluster = TestCluster::start(3, &format!("{SITE}expected_up = 2")).await;
     set_failing(&cluster, 2, true);

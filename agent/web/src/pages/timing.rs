@@ -84,6 +84,12 @@ async fn take_step(request: &PageRequest<'_>) -> Result<(), Status> {
     if reply.problems.is_empty() {
         return Ok(());
     }
+    // The agent compares the text with a newer version, so its reasons would only confuse.
+    if reply.version != version {
+        return Err(Status::failed_precondition(
+            "The configuration has changed in the meantime. These are the current steps.",
+        ));
+    }
     let problems = reply.problems.iter();
     Err(refusal(problems.map(|p| {
         format!("the cluster refused {}; {}", p.found, p.remedy)
