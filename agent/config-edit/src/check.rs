@@ -156,7 +156,15 @@ pub fn form(draft: &mut Draft, backend: &str, server: Option<&str>) -> Result<Ed
         let kinds = choices.filter(|choice| applies(field.name, choice, has_http_part(choice)));
         field.kinds = Some(kinds.collect());
     }
-    let subject = server.map_or(backend.to_owned(), |server| format!("{backend}/{server}"));
+    let display_name = tree::text(
+        &draft.document["backend"][draft.backend(backend)?],
+        "display_name",
+    );
+    let subject = match server {
+        Some(server) => format!("{backend}/{server}"),
+        None if display_name.is_empty() => backend.to_owned(),
+        None => display_name,
+    };
     let mut form = EditForm::new(format!("Change the health check of {subject}"), fields);
     let servers = tree::list(
         &draft.document["backend"][draft.backend(backend)?],

@@ -8,6 +8,7 @@ use super::scene::{Scene, change_url, node_buttons, node_link, server_buttons};
 use super::servers::{edit_url, entry};
 use super::states::{Tone, of_node, of_server, server_badge};
 use super::{age, grouped, prose, time};
+use crate::form::encoded;
 use crate::snapshot::Snapshot;
 use ha_admin_client::names::Names;
 use ha_core::base::units::{bytes, count, measured};
@@ -38,7 +39,7 @@ fn more_actions(target: &str, admin: AdminMode, others: Markup) -> Markup {
                 (action(target, "drain", "Drain", "Sends no new clients here. Devices with a sticky session keep returning by default."))
                 (action(target, "maint", "Maintenance", "Takes it out of service now, without waiting for its jobs, and stops its health checks."))
                 // Where Ready changes nothing, it would look like a repair.
-                @if admin != AdminMode::Ready { (action(target, "ready", "Ready", "Ends only its own drain or maintenance.")) }
+                @if admin != AdminMode::Ready { (action(target, "ready", "Ready", "Undoes Drain or Maintenance. After Patch, use Return.")) }
                 (others)
             }
         }
@@ -79,7 +80,11 @@ fn node_actions(scene: &Scene<'_>, n: &NodeStatus) -> Markup {
         }
     };
     html! {
-        p.buttons { (node_buttons(n, "go")) (replace_button(scene, &n.name, "")) }
+        p.buttons {
+            (node_buttons(n, "go"))
+            @if n.deadline_ms > 0 { a.button href={ "/patch/" (encoded(&n.name)) } { "Progress" } }
+            (replace_button(scene, &n.name, ""))
+        }
         (more_actions(&n.name, n.admin(), others))
     }
 }

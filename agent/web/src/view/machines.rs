@@ -23,7 +23,7 @@ const OTHER_MACHINES_MAX: usize = 20;
 const SERVERS_MAX: usize = 12;
 
 struct Column<'a> {
-    title: &'a str,
+    title: String,
     /// `None` stands for all backends.
     backend: Option<&'a str>,
 }
@@ -55,12 +55,7 @@ pub(super) fn machines(scene: &Scene<'_>) -> Markup {
                 thead { tr {
                     th scope="col" { "Machine" }
                     @if status.failover_only { th scope="col" { "Application" } }
-                    @for column in &columns { th scope="col" {
-                        (column.title)
-                        // Problem cards and dialogs use the backend's name.
-                        @let program = column.backend.map_or(column.title, |name| status.backend_name(name));
-                        @if program != column.title { span.quiet { " · " (program) } }
-                    } }
+                    @for column in &columns { th scope="col" { (column.title) } }
                     th.actions scope="col" { span.sr { "Actions" } }
                 } }
                 tbody { @for row in &rows { (row.render(scene, &columns)) } }
@@ -98,7 +93,7 @@ fn columns(status: &StatusReply) -> Vec<Column<'_>> {
     let names: Vec<&str> = names.filter(|name| seen.insert(*name)).collect();
     if names.len() > COLUMNS_MAX {
         return vec![Column {
-            title: "Servers",
+            title: "Servers".to_owned(),
             backend: None,
         }];
     }
@@ -109,9 +104,16 @@ fn columns(status: &StatusReply) -> Vec<Column<'_>> {
             .iter()
             .filter(|f| backends(status, f).contains(&name))
             .collect();
-        let title = match services[..] {
+        let program = status.backend_name(name);
+        let service = match services[..] {
             [only] if only.backend == name => status.service_name(&only.name),
-            _ => status.backend_name(name),
+            _ => program,
+        };
+        // Problem cards and dialogs use the backend's name.
+        let title = if service == program {
+            program.to_owned()
+        } else {
+            format!("{service} ({program})")
         };
         columns.push(Column {
             title,

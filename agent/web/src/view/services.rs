@@ -112,7 +112,7 @@ fn backend(scene: &Scene<'_>, name: &str) -> Markup {
     let servers = status.servers.iter().filter(|s| s.backend == name);
     html! {
         div.backend {
-            h4 title=(name) { (status.backend_name(name)) @if !status.is_stale() { span.quiet { " · " @if servers.clone().next().is_some() { (share_up(servers)) } @else { "no servers yet" } } } }
+            h4 title=(name) { a href={ "/statistics?scope=" (encoded(name)) } { (status.backend_name(name)) } @if !status.is_stale() { span.quiet { " · " @if servers.clone().next().is_some() { (share_up(servers)) } @else { "no servers yet" } } } }
             @if scene.allows(Access::Operator) { p {
                 @if status.spreads.iter().any(|s| (s.can_improve() || s.is_running()) && s.backends.iter().any(|b| b == name)) {
                     a href=(super::rebalance::url(name)) { "Rebalance" }
