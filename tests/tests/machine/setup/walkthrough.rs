@@ -113,7 +113,8 @@ fn add_alert_channel(browser: &Browser) {
     browser.wait_for("#tested", "message sent");
 }
 
-fn drill(browser: &Browser) {
+/// Opens the plan, once the cluster is ready for a drill.
+fn plan_drill(browser: &Browser) {
     wait::until("a plan for the drill", LONG, || {
         std::thread::sleep(Duration::from_secs(2));
         visit(browser, "/tools/drill");
@@ -122,6 +123,10 @@ fn drill(browser: &Browser) {
             .then_some(())
             .ok_or(browser.text("main")?)
     });
+}
+
+fn drill(browser: &Browser) {
+    plan_drill(browser);
     browser.follow("#start button");
     wait_long(browser, "[data-result]", "Drill ");
     browser.wait_for("[data-result]", "Drill passed: 9 passed");
@@ -158,7 +163,7 @@ fn the_guide_leads_to_a_passed_drill_and_a_received_alert() {
     picture(&browser, "first-node", 760);
     nodes[1..].iter().for_each(|node| join(&browser, node));
     add_alert_channel(&browser);
-    drill(&browser);
+    plan_drill(&browser);
 
     print(pc);
     visit(&browser, "/");
@@ -172,11 +177,13 @@ fn the_guide_leads_to_a_passed_drill_and_a_received_alert() {
     submit(&browser, &[("client", "10.0.0.205")]);
     picture(&browser, "clients", 760);
 
+    // The drill follows these pictures, because it dominates the availability of so new a cluster.
+    drill(&browser);
+
     let earlier = std::fs::read_to_string(&mails).expect("the mails").len();
     visit(&browser, "/");
     nodes[1].must("systemctl stop spoc");
     browser.wait_for("main", "Spooler Controller on node-2 is not answering");
-    picture(&browser, "incident", 760);
     wait::until("the alert", BOUND, || {
         let text = std::fs::read_to_string(&mails).map_err(|e| e.to_string())?;
         let is_alert = |line: &str| line.starts_with("Subject:") && line.contains("node-2");
@@ -186,6 +193,7 @@ fn the_guide_leads_to_a_passed_drill_and_a_received_alert() {
             .then_some(())
             .ok_or(text)
     });
+    picture(&browser, "incident", 730);
     visit(&browser, "/availability");
     picture(&browser, "availability", 900);
 }
