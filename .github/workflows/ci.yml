@@ -25,7 +25,7 @@ jobs:
           persist-credentials: false
       - run: git config --system --add safe.directory "$PWD"
       - run: apt-get update && apt-get install -y kmod && modprobe br_netfilter
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
@@ -34,8 +34,9 @@ jobs:
       # them the tests' directories. These copies come first on PATH, and match no profile.
       - run: cp /usr/sbin/rsyslogd /usr/bin/tcpdump /usr/local/sbin
       - run: .ci/evidence check 'The lints and tests pass' .ci/run --all
-      # This check needs the internet, and a new advisory can fail it without any change.
-      - run: .ci/evidence check 'No dependency has an advisory' cargo deny check advisories
+      # This check needs the internet, and a new advisory can fail it without any change. A crate
+      # that only lost its maintainer must not block a release.
+      - run: .ci/evidence check 'No dependency has a known vulnerability' cargo deny check advisories --warn unmaintained
         if: ${{ !cancelled() }}
       - if: always()
         uses: ./.github/actions/evidence

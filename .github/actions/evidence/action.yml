@@ -23,7 +23,7 @@ runs:
       env:
         STATUS: ${{ inputs.status }}
     - if: always()
-      uses: actions/upload-artifact@v4
+      uses: actions/upload-artifact@v7
       with:
         name: evidence-${{ github.job }}-${{ inputs.os }}
         path: evidence
