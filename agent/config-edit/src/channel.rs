@@ -125,7 +125,7 @@ fn fields(kind: Option<ChannelKind>, channel: &Item) -> Vec<Field> {
                 .remedy("enter an address such as ha-agent@example.org")
                 .required(true),
             text("mailer", "Mail server", "mailer")
-                .help("For example mail.example.org or 10.0.0.25:2525. Microsoft 365 relays without a login at a host such as example-org.mail.protection.outlook.com. The default port is 25, or 587 with a login. The server must accept mail from every node.")
+                .help("For example mail.example.org or 10.0.0.25:2525. Microsoft 365 relays without a login at your domain's MX host, which ends in mx.microsoft or mail.protection.outlook.com. The default port is 25, or 587 with a login. The server must accept mail from every node.")
                 .keys(&["notify.mailer"])
                 .remedy("enter a host name or an IP address, with a colon before any port")
                 .required(true),

@@ -8,11 +8,15 @@
 pub(super) fn for_reply(reply: &str) -> Option<&'static str> {
     let (class, detail) = reply.split_whitespace().next()?.rsplit_once('.')?;
     Some(match (class, detail.parse::<u16>().ok()?) {
+        // This code stands for any policy, so only the text identifies the block list.
+        ("5.7", 1) if reply.to_ascii_lowercase().contains("spamhaus") => {
+            "Spamhaus lists this node's public IP address or its domain (request the removal at check.spamhaus.org, or use a channel with a login)"
+        }
         ("5.7", 30) => {
             "Microsoft 365 has turned off password logins (use its relay without a login, or a Microsoft 365 channel with OAuth)"
         }
         ("5.7", 57) => {
-            "this server requires a login (for Microsoft 365 without a login, use your domain's host under mail.protection.outlook.com, on port 25)"
+            "this server requires a login (for Microsoft 365 without a login, use your domain's host under mx.microsoft or mail.protection.outlook.com, on port 25)"
         }
         ("5.7", 60) => {
             "the account may not use this sender (send from its own address, or grant it Send As)"
@@ -26,6 +30,9 @@ pub(super) fn for_reply(reply: &str) -> Option<&'static str> {
         }
         ("5.7", 606..=649) => {
             "Microsoft 365 has banned this node's public IP address (request its removal at sender.office.com)"
+        }
+        ("5.7", 511 | 708) => {
+            "Microsoft 365 has blocked the sending IP address (ask Microsoft's support to unblock it)"
         }
         _ => return None,
     })

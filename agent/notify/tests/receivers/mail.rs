@@ -226,8 +226,15 @@ async fn the_policies_of_microsoft_365_get_their_own_advice() {
             "MAIL",
             "530 5.7.57 Client not authenticated to send mail.",
             LoginRefused,
-            "port 25",
+            "mx.microsoft",
         ),
+        (
+            "RCPT",
+            "550 5.7.1 Service unavailable, Client host [192.0.2.1] blocked using Spamhaus.",
+            Permanent,
+            "check.spamhaus.org",
+        ),
+        ("RCPT", "550 5.7.708 Access denied", Permanent, "unblock"),
         (
             "RCPT",
             "550 5.7.64 TenantAttribution; Relay Access Denied",
