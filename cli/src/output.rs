@@ -4,6 +4,7 @@
 use std::io::{self, IsTerminal as _, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use ha_admin_client::csv::BYTE_ORDER_MARK;
 use ha_core::base::text::{abbreviated, printable};
 use ha_os::process::terminal_columns;
 use ha_trust::audit::escape_non_ascii;
@@ -113,6 +114,14 @@ impl Output {
         out.write_all(text.as_bytes())?;
         out.flush()?;
         Ok(())
+    }
+
+    /// Prints CSV. Only a file gets the byte order mark, because a pipe leads to a script.
+    pub fn csv(&self, text: &str) -> Result<(), Failure> {
+        match self.file {
+            Some(file) => file.write(&format!("{BYTE_ORDER_MARK}{text}")),
+            None => self.document(text),
+        }
     }
 
     /// Prints a configuration file. Control characters are escaped even in a pipe, which can end
@@ -241,5 +250,21 @@ impl Progress {
 impl Drop for Progress {
     fn drop(&mut self) {
         self.clear();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::output_file::Content;
+
+    #[test]
+    fn a_csv_file_has_a_byte_order_mark() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("report.csv");
+        let file = OutputFile::open(path.clone(), Content::Result).unwrap();
+        let out = Output::to_file(Format::Table, Box::leak(Box::new(file)));
+        out.csv("Zürich\r\n").unwrap();
+        assert_eq!(std::fs::read_to_string(path).unwrap(), "\u{feff}Zürich\r\n");
     }
 }

@@ -37,7 +37,7 @@ pub(super) async fn run(ctx: &mut Context, args: OutagesArgs) -> Result<Exit, Fa
         );
     }
     if args.csv {
-        ctx.out.text(&report.csv())?;
+        ctx.out.csv(&report.csv())?;
     } else if ctx.out.is_json() {
         ctx.out.json(&report)?;
     } else {

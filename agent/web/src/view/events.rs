@@ -2,8 +2,10 @@
 
 use super::message::with_original;
 use super::states::{State, Tone};
-use super::{Frame, age, page, prose, time};
+use super::{Frame, age, page, time};
 use crate::form::{Form, encoded};
+use ha_admin_client::csv::BYTE_ORDER_MARK;
+use ha_admin_client::names::event_text;
 use ha_core::base::text::printable;
 use ha_core::base::units::utc;
 use ha_core::model::Severity;
@@ -114,7 +116,7 @@ pub fn events(
 }
 
 pub fn events_csv(found: &[EventRecord]) -> String {
-    let mut file = "\u{feff}Time (UTC),Severity,Kind,Event,User\r\n".to_owned();
+    let mut file = format!("{BYTE_ORDER_MARK}Time (UTC),Severity,Kind,Event,User\r\n");
     for e in found {
         let (at, kind) = (utc(e.at_ms), label(&e.kind));
         let cells: [&str; 5] = [at.trim_end_matches('Z'), badge(e).1, &kind, &e.text, &e.by];
@@ -140,9 +142,7 @@ pub fn event_row(event: &EventRecord, now_ms: u64) -> Markup {
             span.level { (badge(event)) }
             span.kind title=(printable(&event.kind)) { (label(&event.kind)) }
             div.what {
-                @if event.headline.is_empty() { (prose(&event.text)) } @else {
-                    (with_original(&event.headline, "Technical details", &event.text))
-                }
+                (with_original(event_text(event), "Technical details", &event.text))
                 @if !event.by.is_empty() { span.line.quiet { "User: " (printable(&event.by)) } }
             }
             span.quiet.ago { (age(event.at_ms, now_ms)) " ago" }
