@@ -67,6 +67,8 @@ fn examples(text: &str) -> String {
 #[command(name = "ha-agent", version = ha_version::version!(), about = "Load balancer with virtual IP failover. Run one agent on each server", after_help = EXIT_CODES)]
 // A width of 0 keeps whole lines, as a pipe needs them.
 #[command(term_width = ha_os::process::terminal_columns().unwrap_or(0))]
+// Scripts add `--yes` to every command. One that asks for confirmation declares and shows its own.
+#[command(arg = clap::arg!(--yes).global(true).hide(true))]
 pub struct Args {
     #[command(subcommand)]
     pub command: AgentCommand,

@@ -16,7 +16,7 @@ use std::process::ExitCode;
 
 use clap::FromArgMatches;
 
-use args::{Cli, Command, TokenCommand, UserCommand};
+use args::{Cli, Command, TokenCommand, UserCommand, missing_equals_sign};
 use exit::{Exit, Failure};
 
 use output::{Format, Output};
@@ -66,6 +66,10 @@ pub async fn run(version: &'static str) -> ExitCode {
             Output::new(Format::Json).failure(&usage(&wrong));
             return Exit::Usage.into();
         }
+        Err(wrong) if wrong.use_stderr() && missing_equals_sign(std::env::args_os()).is_some() => {
+            Output::new(Format::Table).failure(&usage(&wrong));
+            return Exit::Usage.into();
+        }
         // Help, version, and usage errors in text format.
         Err(other) => other.exit(),
     };
@@ -74,7 +78,12 @@ pub async fn run(version: &'static str) -> ExitCode {
     match run_command(cli, out, version).await {
         Ok(exit) => exit.into(),
         Err(failure) if is_check && !failure.quiet => check_failed(&out, failure),
-        Err(failure) => {
+        Err(mut failure) => {
+            if failure.exit == Exit::NotFound
+                && let Some(remedy) = missing_equals_sign(std::env::args_os())
+            {
+                failure = failure.remedy(remedy);
+            }
             out.failure(&failure);
             failure.exit.into()
         }
@@ -148,5 +157,7 @@ fn usage(wrong: &clap::Error) -> Failure {
     let lines = text.lines().map(str::trim).take_while(|l| !l.is_empty());
     let first = lines.collect::<Vec<_>>().join(" ");
     let message = first.strip_prefix("error: ").unwrap_or(&first);
-    Failure::new(Exit::Usage, message).remedy("run `ha-cli help --all` for commands and options")
+    let remedy = missing_equals_sign(std::env::args_os())
+        .unwrap_or_else(|| "run `ha-cli help --all` for commands and options".to_owned());
+    Failure::new(Exit::Usage, message).remedy(remedy)
 }

@@ -182,8 +182,13 @@ impl ConfigService {
         let problem = |(name, words): (String, String)| {
             let address = new.iter().find(|v| v.name == name)?.address;
             let (found, remedy) = words.split_once("; ").unwrap_or((&words, ""));
-            let (found, remedy) = (found.to_owned(), remedy.to_owned());
-            Some(virtual_ip_problem(file, text, address, found, remedy))
+            Some(virtual_ip_problem(
+                file,
+                text,
+                address,
+                found,
+                remedy.to_owned(),
+            ))
         };
         let all = taken.into_iter().filter_map(problem);
         Ok(all.take(PROBLEMS_MAX).collect())

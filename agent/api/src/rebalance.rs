@@ -112,9 +112,7 @@ fn table_of<'f>(facts: &'f Facts, name: &str) -> Result<Option<&'f str>, Request
         .and_then(|g| g.members.first())
         .map_or(name, |m| &m.backend);
     let Some(backend) = facts.config.backends.iter().find(|b| b.name == name) else {
-        return Err(RequestError::not_found(format!(
-            "unknown backend {name}: `ha-cli status` lists the backends"
-        )));
+        return Err(RequestError::not_found(format!("unknown backend {name}")));
     };
     match &backend.persistence {
         Some(persistence) => Ok(Some(&persistence.table)),

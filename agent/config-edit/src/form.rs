@@ -2,7 +2,7 @@
 
 pub(crate) use ha_core::base::list::words;
 use ha_core::base::text::is_control;
-use ha_core::base::units::parse_duration;
+use ha_core::base::units::{ParseDurationError, parse_duration};
 use ha_core::state::trust::SECRET_MAX;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -88,8 +88,13 @@ impl Input {
             }
             Input::Duration { max_days } => {
                 let max = Duration::from_secs(max_days * 86_400);
-                let fits = parse_duration(text).is_ok_and(|d| !d.is_zero() && d <= max);
-                (!fits).then(|| format!("enter a duration with a unit, such as 5s or 30m, above 0 and up to {max_days}d"))
+                match parse_duration(text) {
+                    Ok(duration) if !duration.is_zero() && duration <= max => None,
+                    Err(error @ ParseDurationError::Fraction(_)) => Some(error.to_string()),
+                    _ => Some(format!(
+                        "enter a duration with a unit, such as 5s or 30m, above 0 and up to {max_days}d"
+                    )),
+                }
             }
             Input::Choice(options) if options.iter().all(|(value, _)| value != text) => {
                 Some(one_of(options.iter().map(|(value, _)| value.as_str())))

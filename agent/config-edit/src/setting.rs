@@ -7,10 +7,11 @@ pub use timing::TimingStep;
 use crate::channel::NewSecret;
 use crate::directory::{self, GroupSids};
 use crate::draft::Draft;
-use crate::form::{EditForm, Field, Filled, Input, Result};
+use crate::form::{EditForm, Field, Filled, Input, Place, Result};
 use crate::{backup, owner_probe, tree};
 use ha_core::base::time::format_duration;
-use ha_core::model::{OnQuorumLoss, Timing};
+use ha_core::model::{OnQuorumLoss, Timing, VirtualIp};
+use std::net::IpAddr;
 use toml_edit::Item;
 
 /// What serving without quorum risks, and for how long.
@@ -130,11 +131,7 @@ fn change_virtual_ip(draft: &mut Draft, name: &str, input: &Filled) -> Result<()
     let vip = &draft.config.virtual_ips[at];
     let table = &mut draft.document["virtual_ip"][at];
     if input.is_changed("address") {
-        // The parser would take an address alone as a subnet of one.
-        let address = match input.get("address") {
-            whole if whole.contains('/') => whole.to_owned(),
-            alone => format!("{alone}/{}", vip.prefix),
-        };
+        let address = with_prefix(input.get("address"), vip)?;
         tree::set(table, "address", Some(address.into()));
         draft.notes.push(format!("A new address breaks all connections to {} at once, including those of a web UI at that address. Devices cannot connect until you have updated them or DNS.", vip.address));
     }
@@ -152,10 +149,25 @@ fn change_virtual_ip(draft: &mut Draft, name: &str, input: &Filled) -> Result<()
     Ok(())
 }
 
+/// Gives an address alone the old prefix length, because the parser would take it as a subnet of
+/// one. Any other text stays as it is, so that a refusal quotes what the user typed.
+fn with_prefix(text: &str, old: &VirtualIp) -> Result<String> {
+    let Ok(address) = text.parse::<IpAddr>() else {
+        return Ok(text.to_owned());
+    };
+    if address.is_ipv4() == old.address.is_ipv4() {
+        return Ok(format!("{text}/{}", old.prefix));
+    }
+    let usual = if address.is_ipv4() { 24 } else { 64 };
+    Err(Place::Field("address").error(format!(
+        "add the prefix length of the subnet, as in {text}/{usual}"
+    )))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{FILE, Job, Members, Place, Values};
+    use crate::{FILE, Job, Members, Values};
     use ha_config::{ClusterFile, parse_cluster};
     use ha_core::model::TimingSettings;
 
@@ -298,5 +310,22 @@ mod tests {
         let new = edit("", Setting::VirtualIp("a".into()), "address", "10.0.0.8").unwrap();
         let vip = &new.config.virtual_ips[0];
         assert_eq!(format!("{}/{}", vip.address, vip.prefix), "10.0.0.8/24");
+    }
+
+    #[test]
+    fn a_refusal_quotes_the_input_or_says_what_to_write() {
+        let vip = || Setting::VirtualIp("a".into());
+        for (setting, field, value, words) in [
+            (Setting::Timing, "failover_timeout", "2.5s", "write 2500ms"),
+            (Setting::Timing, "failover_timeout", "0", "found 0s;"),
+            (vip(), "follow_within", "1.5m", "write 90s"),
+            (vip(), "address", "fd00::100", "as in fd00::100/64"),
+            (vip(), "address", "10.0.0.8 255.0.0.0", "255.0.0.0\";"),
+        ] {
+            let values = Values::from([(field.to_owned(), value.to_owned())]);
+            let edited = Job::ChangeSetting(setting).edit(VIP, &Members::default(), &values, 0);
+            let errors = edited.map(drop).unwrap_err();
+            assert!(errors[0].message.contains(words), "{errors:?}");
+        }
     }
 }

@@ -82,6 +82,7 @@ fn locate(file: &str, text: &str, faults: &[Fault]) -> Result<(), Problems> {
 
 fn faults(config: &ClusterConfig) -> Vec<Fault> {
     let mut found = Vec::from_iter(config.virtual_ips.iter().filter_map(reserved_address));
+    found.extend(config.virtual_ips.iter().filter_map(link_local_address));
     for f in &config.frontends {
         for (key, list) in [
             ("frontend.allow", &f.allow),
@@ -149,6 +150,18 @@ fn reserved_address(vip: &VirtualIp) -> Option<Fault> {
         why: format!("the {kind} address of {subnet}, to which {who} cannot connect"),
         remedy: "use a free host address of the subnet, or correct the prefix length".to_owned(),
         is_fatal,
+    })
+}
+
+/// The parser refuses an IPv6 one. An IPv4 one works within its network segment.
+fn link_local_address(vip: &VirtualIp) -> Option<Fault> {
+    let is_link_local = matches!(vip.address, IpAddr::V4(address) if address.is_link_local());
+    is_link_local.then(|| Fault {
+        key: "virtual_ip.address",
+        value: vip.address.to_string(),
+        why: "a link-local address, which no client behind a router can reach".to_owned(),
+        remedy: "use a free address in the nodes' subnet".to_owned(),
+        is_fatal: false,
     })
 }
 
@@ -254,6 +267,7 @@ backend = [{ name = 'b', server = [{ name = 's', address = '10.0.0.5' }] }]";
             ("100/24", "255/32", 0),
             ("100/24", "255", 0),
             ("100/24", "0/24", 1),
+            ("10.0.0.100/24", "169.254.1.1/16", 1),
             ("::1", "10.0.5.0/255.255.255.0", 0),
             ("::1", "10.0.5.7', '255.255.255.255", 0),
             ("::1", "10.0.5.7', '255.255.255.0", 1),

@@ -3,6 +3,7 @@
 use crate::problems::Checker;
 use crate::units::ConfigDuration;
 use crate::values::{NAME_REMEDY, is_name};
+use ha_core::base::time::format_duration;
 use ha_core::model::BackupSchedule;
 use serde::Deserialize;
 use std::time::Duration;
@@ -36,7 +37,7 @@ pub(crate) fn parse(checker: &mut Checker<'_>, raw: &RawBackupSchedule) -> Backu
             if found < EVERY_MIN {
                 let remedy = "use 1m to 24d; 1d is recommended";
                 let at = every.span().start;
-                checker.problem(at, "backup.every", format!("{found:?}"), remedy);
+                checker.problem(at, "backup.every", format_duration(found), remedy);
             }
             found
         });

@@ -15,6 +15,7 @@ mod bounded_list;
 pub mod cluster_file;
 mod defaults;
 mod document;
+mod garbled;
 mod mistakes;
 pub mod month;
 mod new_syntax;
@@ -26,6 +27,7 @@ pub mod units;
 mod validate;
 mod values;
 mod warnings;
+pub mod zone;
 
 pub use address_faults::{address_warnings, check_new_addresses, unusable_addresses};
 pub use agent_file::{
@@ -155,19 +157,20 @@ pub fn node_address_problems(file: &str, text: &str, own: &[NodeAddressClash]) -
             file,
             text,
             own.address,
-            own.to_string(),
+            &own.to_string(),
             node_address::REMEDY.to_owned(),
         )
     };
     own.iter().map(problem).collect()
 }
 
-/// Returns a problem located at the first line of `text` that contains `address`.
+/// Returns a problem located at the first line of `text` that contains `address`. `fault` is a
+/// clause, such as "10.0.0.1 is in use".
 pub fn virtual_ip_problem(
     file: &str,
     text: &str,
     address: IpAddr,
-    found: String,
+    fault: &str,
     remedy: String,
 ) -> Problem {
     let names = |line: &str| {
@@ -179,7 +182,7 @@ pub fn virtual_ip_problem(
         file: file.to_owned(),
         line: u32::try_from(line).unwrap_or(u32::MAX),
         key: "virtual_ip.address".to_owned(),
-        found,
+        found: format!("that {fault}"),
         remedy,
     }
 }

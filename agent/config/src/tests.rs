@@ -156,7 +156,7 @@ const BROKEN_CLUSTERS: &[Broken] = &[
     ("[5012, \"5014-5019\", 5022]", "[5015, \"5014-5019\"]", 10, "frontend.listeners", "overlaps", "once"),
     ("[5012, \"5014-5019\", 5022]", "5012", 10, "listeners", "the integer `5012`", "[5012]"),
     ("expire = \"30m\"", "expire = \"30 minutes\"", 15, "persistence", "30 minutes", ""),
-    ("on_down = \"purge\"", "keepalive = \"10h\"", 17, "backend.keepalive", "36000s", "1s to 9h"),
+    ("on_down = \"purge\"", "keepalive = \"10h\"", 17, "backend.keepalive", "10h", "1s to 9h"),
     ("on_down = \"purge\"", "keepalive = \"1ms\"", 17, "backend.keepalive", "1ms", "1s to 9h"),
     ("expire = \"30m\"", "expire = \"0\"", 15, "backend.persistence.expire", "0", "above zero"),
     ("by = \"client-ip\"", "by = \"cookie\"", 15, "backend.persistence.by", "cookie", "client-ip"),

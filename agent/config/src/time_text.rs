@@ -250,7 +250,7 @@ fn read_zone(text: &str) -> Option<TimeZone> {
         offset if offset.starts_with(['+', '-']) => {
             read_iso(&format!("2000-01-01T00:00{offset}"), &TimeZone::UTC).map(|found| found.zone)
         }
-        _ => TimeZone::get(text).ok(),
+        _ => crate::zone::named(text),
     }
 }
 

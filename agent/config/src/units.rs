@@ -1,5 +1,6 @@
 //! Durations and sizes in the configuration files. A duration without a unit is in milliseconds.
 
+use ha_core::base::time::format_duration;
 use ha_core::base::units::{ParseDurationError, parse_duration_with_unit};
 use serde::{Deserialize, Deserializer, de};
 use std::fmt;
@@ -31,9 +32,13 @@ fn parse_within(text: &str, max_days: u64) -> Result<Duration, String> {
     match parse_duration_with_unit(text, Duration::from_millis(1)) {
         Ok(duration) if duration <= Duration::from_secs(max_days * 86_400) => Ok(duration),
         Ok(_) | Err(ParseDurationError::Overflow(_)) => {
-            Err(format!("{text:?} {TOO_LONG} {max_days} days"))
+            Err(format!("{text:?}, which {TOO_LONG} {max_days} days"))
         }
-        Err(_) => Err(format!("{text:?} {NOT_A_DURATION}")),
+        Err(ParseDurationError::Fraction(value)) => Err(format!(
+            "{text:?}, which {NOT_A_DURATION} in whole numbers (that would be {:?})",
+            format_duration(value)
+        )),
+        Err(_) => Err(format!("{text:?}, which {NOT_A_DURATION}")),
     }
 }
 
@@ -59,7 +64,7 @@ fn parse_bytes(text: &str) -> Result<u64, String> {
     let bytes = number
         .zip(shift)
         .and_then(|(n, shift)| n.checked_mul(1 << shift));
-    bytes.ok_or_else(|| format!("{text:?} {NOT_A_SIZE}"))
+    bytes.ok_or_else(|| format!("{text:?}, which {NOT_A_SIZE}"))
 }
 
 struct BytesVisitor;

@@ -18,10 +18,6 @@ pub fn is_url(url: &str) -> bool {
         && uri.authority().is_some_and(|a| !a.as_str().contains('@'))
 }
 
-pub(crate) fn is_zone(name: &str) -> bool {
-    jiff::tz::TimeZone::get(name).is_ok()
-}
-
 /// Compiles an `expect` pattern. The error is one line.
 pub(crate) fn check_pattern(pattern: &str) -> Result<(), String> {
     let compiled = regex::bytes::RegexBuilder::new(pattern)
@@ -53,9 +49,6 @@ mod tests {
             "https://user:password@example.org/",
             "ftp://example.org/",
             "/path",
-            "Europe/Berlin",
-            "Europe/Entenhausen",
-            "UTC",
             "SUCCESS|OK",
             "(?-u)\\xff",
             "(",
@@ -63,7 +56,6 @@ mod tests {
         ] {
             assert_eq!(is_address(text), ha_notify::is_address(text), "{text}");
             assert_eq!(is_url(text), ha_notify::is_url(text), "{text}");
-            assert_eq!(is_zone(text), ha_notify::is_zone(text), "{text}");
             let compiles = ha_health_check::check_pattern(text).is_ok();
             assert_eq!(check_pattern(text).is_ok(), compiles, "{text}");
         }

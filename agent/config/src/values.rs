@@ -4,6 +4,7 @@ use crate::bounded_list::BoundedList;
 use crate::problems::{Checker, listed};
 use crate::units::{ConfigDuration, parse_duration};
 use ha_core::base::network::{Network, ParseNetworkError};
+use ha_core::base::time::format_duration;
 use ha_core::model::Rate;
 use serde::Deserialize;
 use std::collections::BTreeSet;
@@ -192,7 +193,7 @@ impl Checker<'_> {
             self.problem(
                 spanned.span().start,
                 key,
-                format!("{every:?}"),
+                format_duration(every),
                 "use 1s to 9h, or 0 to disable keepalive probes",
             );
         }

@@ -21,7 +21,6 @@ mod syslog;
 mod timeouts;
 mod tls;
 mod webhook;
-mod zone;
 
 pub use http::RESPONSE_MAX;
 pub use limited::SMTP_READ_MAX;
@@ -30,7 +29,6 @@ pub use message::{Advice, ConditionChange, Label, Lead, Message, MessageEvent, P
 pub use outcome::{Delivered, DeliveryError, FailureKind, Refusal};
 pub use timeouts::{SEND_MAX, Timeouts};
 pub use webhook::{SECRET, is_url};
-pub use zone::{is_zone, minute_of_day};
 
 use ha_core::base::text::is_control;
 use ha_core::model::{Destination, NotifyChannel};

@@ -48,14 +48,26 @@
   };
 
   const zone = Intl.DateTimeFormat().resolvedOptions().timeZone || '';
-  const local = date => new Date(date - date.getTimezoneOffset() * 60000).toISOString().slice(0, 19).replace('T', ' ');
+  const offsetAt = ms => -60000 * new Date(ms).getTimezoneOffset();
+  // The end of daylight saving repeats some local times, and only the offset tells them apart.
+  const offsetIfRepeated = ms => {
+    const setBack = offsetAt(ms - 86400000) - offsetAt(ms + 86400000);
+    if (setBack <= 0 || offsetAt(ms - setBack) === offsetAt(ms + setBack)) return '';
+    const offset = offsetAt(ms);
+    return ` ${offset < 0 ? '-' : '+'}${new Date(Math.abs(offset)).toISOString().slice(11, 16)}`;
+  };
+  // `from` and `to` select a part of `2026-12-18 22:00:05`.
+  const local = (date, from = 0, to = 19) => {
+    const ms = date.getTime();
+    return new Date(ms + offsetAt(ms)).toISOString().slice(from, to).replace('T', ' ') + offsetIfRepeated(ms);
+  };
   // Completes HTML from the agent, before it is compared with the page.
   const enhance = root => {
     for (const time of root.querySelectorAll('time[data-local]')) {
       const date = new Date(time.dateTime);
       if (isNaN(date)) continue;
       time.title = time.textContent;
-      time.textContent = time.dataset.local === 'clock' ? local(date).slice(11, 16) : local(date);
+      time.textContent = time.dataset.local === 'clock' ? local(date, 11, 16) : local(date);
     }
     for (const time of root.querySelectorAll('time[data-at]')) time.title = local(new Date(Number(time.dataset.at)));
     for (const input of root.querySelectorAll('input[name=zone]')) input.setAttribute('value', zone);
@@ -164,7 +176,7 @@
     body.classList.add('offline');
     if (isStatusStreamed()) showStatus('unknown', 'No connection');
     const notice = byId('connection').cloneNode();
-    notice.append(`Not updated since ${local(heardAt).slice(11)}. ${why.replaceAll('`', '')}`);
+    notice.append(`Not updated since ${local(heardAt, 11)}. ${why.replaceAll('`', '')}`);
     for (const [textContent, href] of nodes) notice.append(' ', Object.assign(document.createElement('a'), { textContent, href }));
     morph(byId('connection'), notice);
     apply(() => {

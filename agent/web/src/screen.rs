@@ -85,7 +85,7 @@ impl Screen {
             name,
             filter,
             range,
-            zone: TimeZone::get(query.get("zone")).unwrap_or(TimeZone::UTC),
+            zone: ha_config::zone::named(query.get("zone")).unwrap_or(TimeZone::UTC),
         }
     }
 

@@ -1,6 +1,9 @@
 //! Arguments of `history` and `whereis`.
 
+use std::convert::Infallible;
+
 use clap::{Args, Subcommand};
+use ha_core::base::network::typed_client;
 
 use super::Yes;
 use crate::local_time;
@@ -9,6 +12,7 @@ use crate::local_time;
 #[command(group(clap::ArgGroup::new("past").multiple(true)))]
 pub struct WhereisArgs {
     /// Client IP address or host name
+    #[arg(value_parser = client)]
     pub client: String,
     /// Include the client's connection history; requires the history permission
     #[arg(long, group = "past")]
@@ -26,7 +30,7 @@ pub struct WhereisArgs {
 #[command(args_conflicts_with_subcommands = true)]
 pub struct HistoryArgs {
     /// Filter by client IP address, network or host name
-    #[arg(long, default_value = "", hide_default_value = true)]
+    #[arg(long, default_value = "", hide_default_value = true, value_parser = client)]
     pub client: String,
     /// Filter by BACKEND/SERVER or BACKEND/*
     #[arg(long, default_value = "", hide_default_value = true)]
@@ -61,4 +65,9 @@ pub enum HistoryCommand {
         #[command(flatten)]
         yes: Yes,
     },
+}
+
+/// The value parser of a client to look up.
+pub(super) fn client(text: &str) -> Result<String, Infallible> {
+    Ok(typed_client(text))
 }

@@ -14,6 +14,7 @@ pub mod edit;
 mod help;
 mod history;
 mod import;
+mod optional_value;
 mod outages;
 mod run;
 mod states;
@@ -25,6 +26,7 @@ use help::examples;
 pub use help::{command, with_examples, with_full_help};
 pub use history::{HistoryArgs, HistoryCommand, WhereisArgs};
 pub use import::{ExportArgs, ImportArgs};
+pub use optional_value::missing_equals_sign;
 pub use outages::OutagesArgs;
 pub use run::{RunArgs, RunRollingArgs, ServiceCommand, ServiceControl};
 pub use states::{
@@ -44,6 +46,8 @@ const GLOBAL: &str = "Global options";
 /// Manage a cluster of ha-agent nodes. Connect to any node: followers forward to the leader.
 #[derive(Debug, Parser)]
 #[command(name = "ha-cli", version, after_help = exit::HELP)]
+// Scripts add `--yes` to every command. One that asks for confirmation declares and shows its own.
+#[command(arg = clap::arg!(--yes).global(true).hide(true))]
 pub struct Cli {
     /// Agent to connect to: unix:PATH, or HOST:PORT with --context. Repeat or separate with commas
     /// to try several in turn [default: the context's addresses, else
@@ -169,6 +173,7 @@ pub enum Command {
     ])]
     ClearSticky {
         /// Client IP address
+        #[arg(value_parser = history::client)]
         client: String,
         #[command(flatten)]
         yes: Yes,
@@ -456,7 +461,7 @@ pub enum Command {
     ])]
     Sessions {
         /// Filter by client IP address
-        #[arg(long, default_value = "", hide_default_value = true)]
+        #[arg(long, default_value = "", hide_default_value = true, value_parser = history::client)]
         client: String,
         /// Filter by BACKEND/SERVER
         #[arg(long, default_value = "", hide_default_value = true)]

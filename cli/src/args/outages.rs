@@ -21,5 +21,5 @@ pub struct OutagesArgs {
 }
 
 fn parse_zone(name: &str) -> Result<TimeZone, &'static str> {
-    TimeZone::get(name).map_err(|_| "use a name such as Europe/Berlin or UTC")
+    ha_config::zone::named(name).ok_or("use a name such as Europe/Berlin or UTC")
 }

@@ -37,7 +37,7 @@ pub struct MaintenanceArgs {
     #[command(flatten)]
     pub state: StateArgs,
     /// Schedule the start, in local time: 22:00 (next occurrence), "2026-12-18 22:00" or now
-    #[arg(long, value_name = "TIME", requires = "lasts", conflicts_with_all = ["wait", "force", "yes"])]
+    #[arg(long, value_name = "TIME", requires = "lasts", conflicts_with_all = ["wait", "force"])]
     pub at: Option<String>,
     /// Length of the scheduled maintenance
     #[arg(long = "for", value_name = "DURATION", requires = "at", value_parser = parse_duration)]
@@ -46,7 +46,7 @@ pub struct MaintenanceArgs {
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "30m")]
     pub drain: Duration,
     /// Cancel scheduled maintenance, or end it if it has started
-    #[arg(long, conflicts_with_all = ["at", "lasts", "wait", "force", "yes", "reason"])]
+    #[arg(long, conflicts_with_all = ["at", "lasts", "wait", "force", "reason"])]
     pub cancel: bool,
 }
 

@@ -26,4 +26,5 @@ mod saved_files;
 mod secrets_and_audit;
 mod states;
 mod trust;
+mod typed_values;
 mod width;

@@ -9,7 +9,7 @@ use crate::draft::Draft;
 use crate::form::{EditForm, Field, Filled, Input, Place, Result};
 use crate::tree;
 use ha_core::base::time::format_duration;
-use ha_core::base::units::parse_duration;
+use ha_core::base::units::{ParseDurationError, parse_duration};
 use ha_core::model::{OnQuorumLoss, Timing, TimingSettings};
 
 /// An edit that continues or ends a planned change.
@@ -65,10 +65,12 @@ fn needs_plan(draft: &Draft) -> bool {
 pub(super) fn change(draft: &mut Draft, input: &Filled) -> Result<()> {
     let timing = Timing::from_word(input.get("timing")).unwrap_or_default();
     let timeout = Some(input.get("failover_timeout")).filter(|text| !text.is_empty());
-    if timeout.is_some_and(|text| parse_duration(text).is_err()) {
-        return Err(
-            Place::Field("failover_timeout").error("enter a duration with a unit, such as 5s")
-        );
+    if let Some(Err(error)) = timeout.map(parse_duration) {
+        let message = match error {
+            ParseDurationError::Fraction(_) => error.to_string(),
+            _ => "enter a duration such as 5s or 2500ms".to_owned(),
+        };
+        return Err(Place::Field("failover_timeout").error(message));
     }
     if !needs_plan(draft) {
         write(draft, timing, timeout.map(str::to_owned));

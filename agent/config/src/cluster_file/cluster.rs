@@ -5,6 +5,7 @@ use crate::problems::Checker;
 use crate::units::{ConfigDuration, LongDuration, RETENTION_MAX_DAYS};
 use crate::values::{Aliased, NAME_REMEDY, is_name};
 use ha_core::base::text::validation_error;
+use ha_core::base::time::format_duration;
 use ha_core::model::{
     BINDINGS_LIMIT, BINDINGS_MAX, CERTIFICATE_LIFETIME, CLUSTER_NAME, ClusterConfig,
     FAILBACK_AFTER, Failback, OnMove, OnQuorumLoss, Timing, TimingSettings, VOTER_TIMEOUT_MIN,
@@ -131,7 +132,7 @@ pub(crate) fn parse(
                 checker.problem(
                     at,
                     "cluster.certificate_lifetime",
-                    format!("{lifetime:?}"),
+                    format_duration(lifetime),
                     "use 10s to 825d; 90d is recommended",
                 );
             }
@@ -143,7 +144,7 @@ pub(crate) fn parse(
             checker.problem(
                 at,
                 "cluster.voter_timeout",
-                format!("{timeout:?}"),
+                format_duration(timeout),
                 "use at least 10s, so that a node keeps its vote through a restart; 1m is recommended, and 0 disables the timeout",
             );
         }
@@ -219,7 +220,7 @@ fn parse_timeout(
     let least = timing.failover_timeout();
     if !(least..=Timing::FAILOVER_TIMEOUT_MAX).contains(&timeout) {
         let remedy = format!("use {least:?} to 10s");
-        checker.problem(value.span().start, key, format!("{timeout:?}"), remedy);
+        checker.problem(value.span().start, key, format_duration(timeout), remedy);
     }
     Some(timeout)
 }

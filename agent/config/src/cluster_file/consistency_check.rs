@@ -2,6 +2,7 @@
 
 use crate::problems::Checker;
 use crate::units::ConfigDuration;
+use ha_core::base::time::format_duration;
 use ha_core::model::{ConsistencyCheck, DigestSource};
 use serde::Deserialize;
 use std::time::Duration;
@@ -51,7 +52,7 @@ pub(crate) fn parse(
         checker.problem(
             at,
             &key("every"),
-            format!("{every:?}"),
+            format_duration(every),
             "use at least \"1s\"",
         );
     }

@@ -7,6 +7,7 @@ use crate::problems::Checker;
 use crate::units::ConfigDuration;
 use crate::values::{RawNames, RawNetworks};
 use ha_core::base::network::Network;
+use ha_core::base::time::format_duration;
 use ha_core::model::check::CheckKind;
 use ha_core::model::check::KindName;
 use ha_core::model::{
@@ -307,8 +308,11 @@ fn check_request_timeout(checker: &mut Checker<'_>, f: &RawFrontend, idle: Durat
         checker.problem(
             found.span().start,
             "frontend.http_request_timeout",
-            format!("{timeout:?}, longer than client_timeout"),
-            format!("use at most {idle:?}, or 0 to apply only client_timeout"),
+            format!("{}, longer than client_timeout", format_duration(timeout)),
+            format!(
+                "use at most {}, or 0 to apply only client_timeout",
+                format_duration(idle)
+            ),
         );
     }
 }

@@ -3,6 +3,7 @@
 use crate::problems::Checker;
 use crate::units::{ByteSize, LongDuration, RETENTION_MAX_DAYS};
 use crate::values::Aliased;
+use ha_core::base::time::format_duration;
 use ha_core::model::Journal;
 use serde::Deserialize;
 use std::time::Duration;
@@ -38,7 +39,7 @@ pub(crate) fn parse(checker: &mut Checker<'_>, table: &str, raw: Option<&RawHist
         if !keep.is_zero() && keep < RETENTION_MIN {
             let remedy =
                 format!("use 1m to {RETENTION_MAX_DAYS}d, or 0 to disable the connection history");
-            checker.problem(found.span().start, &key, format!("{keep:?}"), remedy);
+            checker.problem(found.span().start, &key, format_duration(keep), remedy);
         }
         keep
     });

@@ -2,6 +2,7 @@
 
 use crate::problems::Checker;
 use crate::units::ConfigDuration;
+use ha_core::base::time::format_duration;
 use ha_core::model::Mesh;
 use serde::Deserialize;
 use std::time::Duration;
@@ -70,7 +71,7 @@ pub(crate) fn parse(checker: &mut Checker<'_>, raw: &RawMesh) -> Mesh {
     {
         let at = found.span().start;
         let remedy = "use \"1ms\" to \"2s\"";
-        checker.problem(at, "mesh.within", format!("{within:?}"), remedy);
+        checker.problem(at, "mesh.within", format_duration(within), remedy);
     }
     Mesh {
         name: raw.name.get_ref().clone(),

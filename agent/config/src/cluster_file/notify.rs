@@ -4,7 +4,7 @@ mod options;
 
 use crate::problems::Checker;
 use crate::time_text::daily_range;
-use crate::validate::{is_address, is_url, is_zone};
+use crate::validate::{is_address, is_url};
 use crate::values::{NAME_REMEDY, RawNames, is_name};
 use ha_core::model::{Destination, EventFilter, NotifyChannel, Severity, TimeWindow, Transport};
 use ha_core::state::events::filter::EVENT_NAMES;
@@ -323,7 +323,7 @@ fn parse_hours(checker: &mut Checker<'_>, found: &Spanned<String>) -> Option<Tim
 fn read_hours(text: &str) -> Option<TimeWindow> {
     let (hours, zone) = text.trim().rsplit_once(' ')?;
     let (from, to) = daily_range(hours)?;
-    (from != to && is_zone(zone)).then(|| TimeWindow {
+    (from != to && crate::zone::named(zone).is_some()).then(|| TimeWindow {
         from,
         to,
         zone: zone.to_owned(),

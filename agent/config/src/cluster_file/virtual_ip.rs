@@ -32,7 +32,7 @@ pub struct RawVirtualIp {
     #[serde(default)]
     pub port_names: BTreeMap<String, Spanned<String>>,
     /// Unique IPv4 or IPv6 address with its subnet's prefix length, which is otherwise 32 or 128.
-    /// It cannot be unspecified, multicast or link-local.
+    /// It cannot be unspecified, multicast or IPv6 link-local. `169.254.0.0/16` causes a warning.
     pub address: Spanned<String>,
     /// A router or an outer load balancer brings the address to its owner, so the nodes can be in
     /// any subnets. That excludes `"serve"`, direct frontends and native mode. Default: `false`.

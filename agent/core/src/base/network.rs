@@ -1,8 +1,9 @@
 //! IP networks and host names. A network is `10.9.0.0/16`, `10.9.0.0/255.255.0.0` or one address.
 
+use super::text::is_control;
 use serde::Serialize;
 use std::fmt;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::str::FromStr;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -213,6 +214,35 @@ pub fn host_without_port(host: &str) -> &str {
     parts.map_or(host, |(name, _)| name)
 }
 
+/// Prepares a client's address for a search. It removes spaces, the port that a log adds, and the
+/// zeros with which a printer's panel pads decimal numbers. The caller validates the result.
+pub fn typed_client(text: &str) -> String {
+    let trimmed = text.trim_matches(|c: char| c.is_whitespace() || is_control(c));
+    if trimmed.is_empty() {
+        // An empty text would select all clients.
+        return text.to_owned();
+    }
+    if let Ok(socket) = trimmed.parse::<SocketAddr>() {
+        return socket.ip().to_string();
+    }
+    let host = match trimmed.split_once(':') {
+        Some((host, port)) if host.contains('.') && port.parse::<u16>().is_ok() => host,
+        _ => trimmed,
+    };
+    let (address, prefix) = host.split_at(host.find('/').unwrap_or(host.len()));
+    if !address
+        .chars()
+        .all(|c| c.is_ascii_digit() || ".*".contains(c))
+    {
+        return host.to_owned();
+    }
+    let numbers = address.split('.').map(|part| match part.parse::<u8>() {
+        Ok(number) if part.len() <= 3 => number.to_string(),
+        _ => part.to_owned(),
+    });
+    Vec::from_iter(numbers).join(".") + prefix
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -279,6 +309,24 @@ mod tests {
         for text in ["10.9.0.0/16", "10.0.0.5", "2001:db8::/32", "0.0.0.0/0"] {
             let network: Network = text.parse().unwrap();
             assert_eq!(network.to_string(), text);
+        }
+    }
+
+    #[test]
+    fn a_typed_client_loses_only_its_port_and_padding() {
+        for (text, plain) in [
+            ("010.099.001.000", "10.99.1.0"),
+            ("\u{200e} 10.99.1.1\t", "10.99.1.1"),
+            ("10.099.1.1:9100", "10.99.1.1"),
+            ("[fd00::1]:9100", "fd00::1"),
+            ("007.example.org:631", "007.example.org"),
+            ("10.099.*", "10.99.*"),
+            ("10.099.000.000/16", "10.99.0.0/16"),
+        ] {
+            assert_eq!(typed_client(text), plain);
+        }
+        for text in ["", " ", "fd00::1:9100", "10:15", "10.0.0.1:x", "0177.0.0.1"] {
+            assert_eq!(typed_client(text), text);
         }
     }
 }

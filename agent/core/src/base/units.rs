@@ -1,5 +1,6 @@
 //! Parses and formats durations, sizes and dates.
 
+use super::time::{civil, format_duration};
 use std::time::Duration;
 
 /// The reason why a text is not a duration.
@@ -11,6 +12,10 @@ pub enum ParseDurationError {
     /// The text is a number without a unit, where a unit is required.
     #[error("`{0}` is not a duration: add a unit, for example 500ms, 10s, 30m, 1h30m or 2d")]
     MissingUnit(String),
+    /// The text has a fraction, and this is its value. It is refused because earlier releases could
+    /// not read it in a stored configuration.
+    #[error("write {}, because a duration needs whole numbers", format_duration(*.0))]
+    Fraction(Duration),
     /// The duration does not fit in 64 bits of milliseconds.
     #[error("`{0}` is too long for a duration; write for example 500ms, 10s, 30m, 1h30m or 2d")]
     Overflow(String),
@@ -38,7 +43,10 @@ pub fn parse_duration_with_unit(
     text: &str,
     bare_unit: Duration,
 ) -> Result<Duration, ParseDurationError> {
-    let syntax = || ParseDurationError::Syntax(text.to_owned());
+    let syntax = || match with_fraction(text) {
+        Some(value) => ParseDurationError::Fraction(value),
+        None => ParseDurationError::Syntax(text.to_owned()),
+    };
     let overflow = || ParseDurationError::Overflow(text.to_owned());
     let mut rest = text.trim();
     let bare = is_number(rest);
@@ -66,6 +74,23 @@ pub fn parse_duration_with_unit(
     }
     let whole_millis = u64::try_from(total_micros / 1_000).map_err(|_| overflow())?;
     Ok(Duration::from_millis(whole_millis) + Duration::from_micros((total_micros % 1_000) as u64))
+}
+
+/// The value of one term such as `2.5s` or `1,5 h`.
+fn with_fraction(text: &str) -> Option<Duration> {
+    let (whole, rest) = split_while(text.trim(), char::is_ascii_digit);
+    let (decimals, unit) = split_while(rest.strip_prefix(['.', ','])?, char::is_ascii_digit);
+    // Three digits could follow a thousands separator.
+    let divisor = match decimals.len() {
+        1 => 10,
+        2 => 100,
+        _ => return None,
+    };
+    if unit == "us" || !unit.bytes().all(|b| b.is_ascii_alphabetic()) {
+        return None;
+    }
+    let scaled = parse_duration(&format!("{whole}{decimals}{unit}")).ok()?;
+    Some(scaled / divisor)
 }
 
 fn is_number(text: &str) -> bool {
@@ -144,19 +169,6 @@ pub fn utc(at_ms: u64) -> String {
     format!("{year:04}-{month:02}-{day:02} {h:02}:{m:02}:{sec:02}Z")
 }
 
-/// Converts days since 1970 to a Gregorian year, month and day (Hinnant's `civil_from_days`).
-pub(crate) fn civil(days: u64) -> (u64, u64, u64) {
-    let z = days + 719_468;
-    let era = z / 146_097;
-    let doe = z % 146_097;
-    let yoe = (doe - doe / 1_460 + doe / 36_524 - doe / 146_096) / 365;
-    let doy = doe - (365 * yoe + yoe / 4 - yoe / 100);
-    let mp = (5 * doy + 2) / 153;
-    let day = doy - (153 * mp + 2) / 5 + 1;
-    let month = if mp < 10 { mp + 3 } else { mp - 9 };
-    (yoe + era * 400 + u64::from(month <= 2), month, day)
-}
-
 /// `1 session`, `2 sessions`.
 pub fn count(number: u64, word: &str) -> String {
     if number == 1 {
@@ -194,7 +206,10 @@ mod tests {
             "m",
             "5 parsecs",
             "-5s",
-            "1.5h",
+            "1.5",
+            "1,500ms",
+            "1.5h30m",
+            "1.5.5s",
             "99999999999999999999s",
             "9999999999999999d",
         ] {
@@ -268,5 +283,18 @@ mod tests {
         assert_eq!(utc(1_709_210_096_000), "2024-02-29 12:34:56Z");
         assert_eq!(count(1, "session"), "1 session");
         assert_eq!(count(0, "session"), "0 sessions");
+    }
+
+    #[test]
+    fn a_fraction_is_refused_with_the_value_to_write() {
+        for (text, whole) in [
+            ("2.5s", "2500ms"),
+            ("1,5 h", "90m"),
+            (".25d", "6h"),
+            ("2.0 s", "2s"),
+        ] {
+            let error = parse_duration(text).unwrap_err().to_string();
+            assert!(error.starts_with(&format!("write {whole},")), "{error}");
+        }
     }
 }

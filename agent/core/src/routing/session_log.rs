@@ -5,8 +5,7 @@
 //!   client         accepted  frontend backend/server queue/connect/total bytes state conns queues
 //! ```
 
-use crate::base::time::Timestamp;
-use crate::base::units::civil;
+use crate::base::time::{Timestamp, civil};
 use std::fmt::Write as _;
 use std::net::SocketAddr;
 use std::sync::Arc;

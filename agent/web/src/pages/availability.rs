@@ -5,6 +5,7 @@ use crate::request::PageRequest;
 use crate::response::{self, HttpResponse};
 use crate::view::availability as view;
 use ha_admin_client::availability::{Report, Scope};
+use ha_admin_client::csv::BYTE_ORDER_MARK;
 use ha_config::month::Month;
 use ha_config::time_text::TimeZone;
 use ha_proto::control::StatusRequest;
@@ -20,8 +21,7 @@ pub async fn show(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
 
 pub async fn csv(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
     let (scope, report, _) = fetch(request).await?;
-    // Excel reads a file as UTF-8 only if it has a byte order mark.
-    let file = format!("\u{feff}{}", report.csv());
+    let file = format!("{BYTE_ORDER_MARK}{}", report.csv());
     let name = format!("availability-{}.csv", scope.month);
     Ok(download(&name, pieces(file.into_bytes())))
 }
@@ -36,7 +36,7 @@ async fn fetch(request: &PageRequest<'_>) -> Result<(Scope, Report, String), Sta
         ),
     };
     // The report names its zone, so the fallback is visible.
-    let zone = TimeZone::get(request.form.get("zone")).unwrap_or(TimeZone::UTC);
+    let zone = ha_config::zone::named(request.form.get("zone")).unwrap_or(TimeZone::UTC);
     let scope = Scope::new(month, zone, String::new(), request.host.wall().0)
         .map_err(Status::invalid_argument)?;
     let mut client = request.caller.client();

@@ -6,7 +6,7 @@ use crate::response::{self, HttpResponse};
 use crate::view::fields::{FieldError, Fields};
 use crate::view::{self, Search, devices};
 use ha_config::time_text::{self, TimeZone};
-use ha_core::base::network::{Network, address_and_prefix};
+use ha_core::base::network::{Network, address_and_prefix, typed_client};
 use ha_os::dns;
 use ha_proto::control::{
     DevicesRequest, JournalRequest, SessionsRequest, StatusRequest, WhereisRequest,
@@ -17,6 +17,7 @@ use tonic::{Code, Status};
 
 /// The number of sessions per page.
 const SESSIONS: u32 = 100;
+const UNKNOWN_ZONE: &str = "This node does not know your browser's time zone. Search with `ha-cli whereis ADDRESS --at TIME` instead.";
 
 pub async fn show(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
     let frame = request.caller.frame("Clients", "/clients");
@@ -58,7 +59,8 @@ pub async fn show(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
 }
 
 async fn criteria(request: &PageRequest<'_>) -> Result<Search, FieldError> {
-    let (client, at) = (request.form.get("client"), request.form.get("at"));
+    let client = &typed_client(request.form.get("client"));
+    let at = request.form.get("at");
     let mut search = Search::default();
     if dns::is_host_name(client) {
         let unresolved = |error| {
@@ -82,9 +84,9 @@ async fn criteria(request: &PageRequest<'_>) -> Result<Search, FieldError> {
     if !at.is_empty() {
         let zone = match request.form.get("zone") {
             "" => TimeZone::UTC,
-            name => TimeZone::get(name).map_err(|_| {
-                FieldError::new("at", "This node does not know your browser's time zone.")
-            })?,
+            name => {
+                ha_config::zone::named(name).ok_or_else(|| FieldError::new("at", UNKNOWN_ZONE))?
+            }
         };
         let period = time_text::past(at, &zone, request.host.wall().0);
         let period =

@@ -69,6 +69,26 @@ fn assert_status(ui: &WebUi, tone: &str, words: &str) {
     assert!(ui.has("link[rel=icon][href^='data:']"));
 }
 
+fn a_repeated_time_has_its_offset(ui: &WebUi) {
+    ui.devtools(
+        "Emulation.setTimezoneOverride",
+        json!({ "timezoneId": "America/New_York" }),
+    );
+    // The first event comes after the page is parsed, and before its script runs.
+    let source = "document.addEventListener('readystatechange', () => {
+        const times = ['04:59:59', '05:00:00', '06:59:59', '07:00:00']
+            .map(at => `<time data-local=clock datetime=2026-11-01T${at}Z></time>`);
+        document.body.insertAdjacentHTML('beforeend', `<p id=times>${times.join(', ')}.</p>`);
+    }, { once: true })";
+    let script = ui.devtools(
+        "Page.addScriptToEvaluateOnNewDocument",
+        json!({ "source": source }),
+    );
+    ui.visit("/events");
+    ui.wait_for("#times", "00:59, 01:00 -04:00, 01:59 -05:00, 02:00.");
+    ui.devtools("Page.removeScriptToEvaluateOnNewDocument", script);
+}
+
 fn times_are_local(ui: &WebUi) {
     ui.devtools(
         "Emulation.setTimezoneOverride",
@@ -139,6 +159,7 @@ fn the_pages_follow_the_cluster_into_an_outage() {
     ui.base.clone_from(&at_standby);
     ui.sign_in("viewer");
     assert!(!ui.has("main .button"));
+    a_repeated_time_has_its_offset(&ui);
     times_are_local(&ui);
     the_menu_and_the_filters_work_on_a_phone(&ui);
     ui.visit("/statistics");
