@@ -7,13 +7,15 @@
 //! A node keeps its number. A new node gets a number above all existing ones, including those that
 //! the same edit removes, so a number is reused only after the program has run without it. The
 //! first node is often listed without a number or elsewhere in the file. Such a node gets no new
-//! lines, and its entry stays as the installer wrote it.
+//! lines, and its entry stays as the installer wrote it. Only an IP address in it follows the
+//! node, because the application would otherwise lose a node that has moved.
 
 use crate::lines::TextFile;
 use crate::properties::{KeySyntax, unescape};
 use crate::template::{canonical, parts, values};
 use crate::{EditError, NodeEntry};
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 /// The placeholder for the number in a key.
 const NUMBER: &str = "{n}";
@@ -195,7 +197,10 @@ impl NumberedEditor {
                     let now = line
                         .entry(self.syntax)
                         .map(|e| self.canonical(column, e.value));
-                    if now != Some(self.canonical(column, value.as_bytes())) {
+                    let wanted = self.canonical(column, value.as_bytes());
+                    let is_move = now.as_deref().is_some_and(is_network_address)
+                        && is_network_address(&wanted);
+                    if now != Some(wanted) && (number >= FIRST || is_move) {
                         line.set_value(self.syntax, value.as_bytes());
                     }
                 }
@@ -209,4 +214,11 @@ impl NumberedEditor {
             lines.insert(last.map_or(lines.all.len(), |last| last + 1), line);
         }
     }
+}
+
+/// Whether a value is an IP address that a move of its node outdates, unlike a name or loopback.
+fn is_network_address(value: &[u8]) -> bool {
+    String::from_utf8_lossy(value)
+        .parse::<IpAddr>()
+        .is_ok_and(|address| !address.is_loopback())
 }

@@ -15,13 +15,17 @@ pub fn parts(line: &str) -> Result<(&str, &str), EditError> {
 }
 
 /// The form in which two values of the line `KEY=VALUE` are compared: as the application reads
-/// them, and a GUID in lower case. A GUID is recognised by its name or by its hexadecimal digits.
+/// them, and a GUID in lower case without the braces that Windows prints. A GUID is recognised by
+/// its name or by its hexadecimal digits.
 pub fn canonical(key: &str, template: &str, value: &[u8]) -> Vec<u8> {
     let mut value = unescape(value).trim_ascii().to_vec();
     let names_guid = |text: &str| text.to_ascii_lowercase().contains("guid");
     let is_hex = |b: &u8| b.is_ascii_hexdigit() || b"-:{}".contains(b);
     if names_guid(key) || names_guid(template) || value.iter().all(is_hex) {
         value.make_ascii_lowercase();
+        if let [b'{', bare @ .., b'}'] = value.as_slice() {
+            return bare.to_vec();
+        }
     }
     value
 }

@@ -49,6 +49,35 @@ fn guids_are_compared_without_case() {
 }
 
 #[test]
+fn guids_are_compared_without_braces() {
+    let braced = "serverGUID={4D36E972-AB}\n";
+    assert_eq!(edited(&spoc(), braced.as_bytes()).unwrap(), braced);
+    let nodes = [node("m1", "10.0.20.10", "{AAAA}")];
+    assert_eq!(
+        spoc()
+            .edit(CONF.as_bytes(), &nodes, &known(&[]))
+            .unwrap()
+            .diff,
+        ""
+    );
+}
+
+#[test]
+fn the_installers_entry_changes_only_with_the_nodes_ip_address() {
+    let conf = |host: &str| format!("serverGUID=4d36e972-ab\nserverPORT=6011\nserverIP={host}\n");
+    for (before, after) in [
+        ("mgmt1.example.org", "mgmt1.example.org"),
+        ("127.0.0.1", "127.0.0.1"),
+        ("192.0.2.99", "192.0.2.11"),
+    ] {
+        assert_eq!(
+            edited(&spoc(), conf(before).as_bytes()).unwrap(),
+            conf(after)
+        );
+    }
+}
+
+#[test]
 fn utf16_without_a_mark_is_left_alone() {
     for unit in [u16::to_le_bytes, u16::to_be_bytes] {
         let units = "serverGUID1=aaa\r\n".encode_utf16();
