@@ -148,16 +148,22 @@ pub fn open_argument(path: &Path) -> io::Result<Box<dyn Read>> {
 /// The source is unreadable, too large, or UTF-16 that is invalid or has no byte order mark.
 pub fn read_bytes(source: impl Read, max: usize) -> Result<Vec<u8>, ReadError> {
     let saved = read_saved(source, max)?;
-    let (encoding, mark) = Encoding::detect(&saved);
-    if encoding != Encoding::Bytes && mark == 0 {
-        let found = "zero bytes, as in UTF-16 without a byte order mark";
-        return Err(ReadError::after(b"", found.to_owned()));
-    }
+    let (encoding, mark) = certain_encoding(&saved)?;
     let text = encoding.decode(&saved[mark..])?;
     if text.len() > max {
         return Err(too_large(max));
     }
     Ok(text)
+}
+
+/// Like [`Encoding::detect`], but refuses to guess.
+fn certain_encoding(saved: &[u8]) -> Result<(Encoding, usize), ReadError> {
+    let (encoding, mark) = Encoding::detect(saved);
+    if encoding != Encoding::Bytes && mark == 0 {
+        let found = "zero bytes, as in UTF-16 without a byte order mark";
+        return Err(ReadError::after(b"", found.to_owned()));
+    }
+    Ok((encoding, mark))
 }
 
 /// Reads the undecoded bytes of a text that has at most `max` bytes in UTF-8.
@@ -173,22 +179,64 @@ pub fn read_saved(source: impl Read, max: usize) -> Result<Vec<u8>, ReadError> {
     Ok(saved)
 }
 
-/// Like [`read_bytes`], for a log of any length. Only UTF-16 is held in memory and limited.
-///
-/// # Errors
-/// As for [`read_bytes`].
-pub fn stream(
-    mut source: impl Read + 'static,
-    utf16_max: usize,
-) -> Result<Box<dyn BufRead>, ReadError> {
-    let mut head = Vec::new();
-    (&mut source).take(SAMPLE as u64).read_to_end(&mut head)?;
-    if let (Encoding::Bytes, mark) = Encoding::detect(&head) {
+/// Reads a log of any length, and holds only one line in memory.
+pub struct LineReader {
+    source: Box<dyn BufRead>,
+    encoding: Encoding,
+    /// The limit for one line, in bytes as saved.
+    line_max: usize,
+    number: usize,
+}
+
+impl LineReader {
+    /// # Errors
+    /// The source is unreadable, or is UTF-16 without a byte order mark.
+    pub fn new(mut source: impl Read + 'static, line_max: usize) -> Result<LineReader, ReadError> {
+        let mut head = Vec::new();
+        (&mut source).take(SAMPLE as u64).read_to_end(&mut head)?;
+        let (encoding, mark) = certain_encoding(&head)?;
         let head = io::Cursor::new(head.split_off(mark));
-        return Ok(Box::new(BufReader::new(head.chain(source))));
+        Ok(LineReader {
+            source: Box::new(BufReader::new(head.chain(source))),
+            encoding,
+            line_max,
+            number: 0,
+        })
     }
-    let text = read_bytes(head.as_slice().chain(source), utf16_max)?;
-    Ok(Box::new(io::Cursor::new(text)))
+
+    /// Returns the next line without its line feed. Bytes in a code page are replaced.
+    ///
+    /// # Errors
+    /// The source is unreadable, or the line is too long or invalid UTF-16.
+    pub fn next_line(&mut self) -> Result<Option<String>, ReadError> {
+        self.number += 1;
+        let line_feed = self.encoding.encode(b"\n");
+        let mut source = (&mut self.source).take(self.line_max as u64 + 1);
+        let mut saved = Vec::new();
+        while !saved.ends_with(&line_feed) && source.read_until(b'\n', &mut saved)? > 0 {
+            // In UTF-16, this byte can be either half of another character, so complete the unit.
+            let missing = saved.len() % line_feed.len();
+            (&mut source).take(missing as u64).read_to_end(&mut saved)?;
+        }
+        if saved.is_empty() {
+            return Ok(None);
+        }
+        let error = |found, remedy| ReadError::Content {
+            line: self.number,
+            found,
+            remedy,
+        };
+        if saved.len() > self.line_max {
+            let found = format!("more than {} bytes in one line", self.line_max);
+            return Err(error(found, "check the path: no log has such a line"));
+        }
+        let line = saved.strip_suffix(line_feed.as_slice()).unwrap_or(&saved);
+        let line = self
+            .encoding
+            .decode(line)
+            .map_err(|_| error("invalid UTF-16".to_owned(), SAVE_AS_UTF8))?;
+        Ok(Some(String::from_utf8_lossy(&line).into_owned()))
+    }
 }
 
 /// Requires UTF-8. The code page of other text cannot be known.
@@ -237,8 +285,6 @@ mod tests {
         ] {
             assert_eq!(text(saved, 5).as_deref(), Ok("aä\r\n"));
             assert!(text(saved, 4).unwrap_err().contains("more than 4 bytes"));
-            let streamed = io::read_to_string(stream(saved, 5).unwrap());
-            assert_eq!(streamed.unwrap(), "aä\r\n");
         }
         assert_eq!(text(b"", 5).as_deref(), Ok(""));
         assert!(read_bytes(io::repeat(b'a'), 5).is_err());
@@ -255,6 +301,22 @@ mod tests {
         ] {
             let error = text(saved, 100).unwrap_err();
             assert!(error.starts_with(message), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_log_has_any_length_but_its_lines_are_limited() {
+        // In UTF-16, these characters have the bytes of a line feed across their borders.
+        let line = "\u{100}\u{a0a}\u{100}🖨\r";
+        let log = format!("\u{feff}{}", format!("{line}\n").repeat(20));
+        for encoding in [Encoding::Bytes, Encoding::Utf16Le, Encoding::Utf16Be] {
+            let saved = io::Cursor::new(encoding.encode(log.as_bytes()));
+            let mut reader = LineReader::new(saved.chain(io::repeat(b'a')), 16).unwrap();
+            for _ in 0..20 {
+                assert_eq!(reader.next_line().unwrap().unwrap(), line);
+            }
+            let error = reader.next_line().unwrap_err().to_string();
+            assert!(error.starts_with("line 21: found more than 16"), "{error}");
         }
     }
 }

@@ -101,6 +101,40 @@ fn json_in(text: &str) -> Option<&str> {
     Some(&json[..=json.rfind('}')?])
 }
 
+/// What is left of an entry that can no longer be parsed.
+#[derive(Clone, Copy, Debug)]
+struct DamagedEntry {
+    /// The line number in the input.
+    line: u64,
+    /// The entry's number, if it is still readable.
+    n: Option<u64>,
+}
+
+impl DamagedEntry {
+    /// Distinguishes a damaged entry from another program's line, by its start or its end.
+    fn recognise(line: u64, text: &str) -> Option<DamagedEntry> {
+        const EVENT: &str = ",\"event\":";
+        let text = text.trim();
+        if text.is_empty() {
+            return None;
+        }
+        if let Some((_, fields)) = text.split_once(BEGIN) {
+            let rest = fields.trim_start_matches(|c: char| c.is_ascii_digit());
+            if rest.starts_with(EVENT) || EVENT.starts_with(rest) {
+                let n = fields.split_once(',').and_then(|(n, _)| n.parse().ok());
+                return Some(DamagedEntry { line, n });
+            }
+        }
+        let has_hashes = text.contains("\",\"prev\":\"") && text.contains(HASH);
+        let is_only_start = BEGIN.starts_with(text);
+        let is_only_end = text.ends_with("\"}") && !text.contains(['{', ' ']);
+        // A crash can leave zeros in place of the last write.
+        let is_zeroed = text.bytes().all(|b| b == 0);
+        (has_hashes || is_only_start || is_only_end || is_zeroed)
+            .then_some(DamagedEntry { line, n: None })
+    }
+}
+
 /// A break in the hash chain.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct AuditFault {
@@ -137,6 +171,10 @@ pub struct AuditVerifier {
     read: u64,
     #[serde(skip)]
     seen: Vec<Digest>,
+    /// The first damaged line since the last entry. It is no fault yet, because a sender whose
+    /// connection breaks within an entry sends that entry again.
+    #[serde(skip)]
+    damaged: Option<DamagedEntry>,
 }
 
 /// How far back duplicates are recognised: the size of one batch.
@@ -151,7 +189,9 @@ impl AuditVerifier {
     pub fn read(&mut self, text: &str) {
         self.read += 1;
         let Some((line, own)) = read(text).zip(json_in(text)) else {
-            // If this was a corrupted entry, the next one reveals the gap.
+            let damaged = DamagedEntry::recognise(self.read, text);
+            let is_new = |entry: &DamagedEntry| entry.n.is_none_or(|n| n > self.last);
+            self.damaged = self.damaged.or(damaged.filter(is_new));
             self.others += 1;
             return;
         };
@@ -163,8 +203,16 @@ impl AuditVerifier {
             self.repeated += 1;
             return;
         }
+        // Between two entries, the chain itself reveals a loss.
+        let damaged = self.damaged.take();
         if self.first == 0 {
             self.first = line.n;
+            if let Some(damaged) = damaged.filter(|entry| entry.n.unwrap_or(1) < line.n) {
+                self.fault_at(
+                    damaged.line,
+                    format!("an entry before entry {} is damaged", line.n),
+                );
+            }
         } else if line.n <= self.last {
             self.fault(format!(
                 "entry {} follows entry {}: the order was changed, or another audit log begins",
@@ -193,9 +241,24 @@ impl AuditVerifier {
         self.seen.push(hash);
     }
 
+    /// Ends the input, and reports a damaged last entry.
+    pub fn finish(&mut self) {
+        if let Some(damaged) = self.damaged.take()
+            && self.first > 0
+        {
+            self.fault_at(
+                damaged.line,
+                format!("an entry after entry {} is damaged", self.last),
+            );
+        }
+    }
+
     fn fault(&mut self, found: String) {
+        self.fault_at(self.read, found);
+    }
+
+    fn fault_at(&mut self, line: u64, found: String) {
         if self.faults.len() < FAULTS_MAX {
-            let line = self.read;
             self.faults.push(AuditFault { line, found });
         } else {
             self.more += 1;
@@ -228,6 +291,7 @@ mod tests {
     fn verdict<'a>(lines: impl IntoIterator<Item = &'a String>) -> AuditVerifier {
         let mut verdict = AuditVerifier::default();
         lines.into_iter().for_each(|line| verdict.read(line));
+        verdict.finish();
         verdict
     }
 
@@ -301,5 +365,35 @@ mod tests {
         let verdict = verdict(&lines);
         assert!(verdict.is_intact(), "{:?}", verdict.faults);
         assert_eq!((verdict.last, verdict.repeated), (9, 3));
+    }
+
+    #[test]
+    fn a_damaged_first_or_last_entry_is_a_fault() {
+        let lines = audit_log(3);
+        for index in [0, 2] {
+            let whole = &lines[index];
+            let mut forms = vec!["\0".repeat(9), whole[9..].to_owned()];
+            for at in 1..whole.len() {
+                forms.push(whole[..at].to_owned());
+                forms.push(format!("{}~{}", &whole[..at - 1], &whole[at..]));
+            }
+            for form in forms {
+                let mut copy = lines.clone();
+                copy[index] = form;
+                let line = verdict(&copy).faults.first().map(|fault| fault.line);
+                assert_eq!(line, Some(index as u64 + 1), "{}", copy[index]);
+            }
+        }
+    }
+
+    #[test]
+    fn foreign_lines_and_entries_that_are_sent_again_are_not_faults() {
+        let mut received = Vec::new();
+        let foreign = r#"Dec 18 20:00:00 host app: {"n":7,"hash":"ab"}"#;
+        for line in &audit_log(4)[1..] {
+            let cut = &line[..60];
+            received.extend([foreign, cut, line.as_str(), cut, "", foreign].map(str::to_owned));
+        }
+        assert_eq!(faults(&received), [""; 0]);
     }
 }

@@ -1,11 +1,10 @@
 //! `audit`: prints and verifies the audit log.
 
-use std::io::BufRead as _;
 use std::path::{Path, PathBuf};
 
 use ha_core::base::text::printable;
 use ha_core::state::events::label::label;
-use ha_os::text::{self, ReadError};
+use ha_os::text::{self, LineReader, ReadError};
 use ha_trust::audit::{self, AuditVerifier};
 use serde_json::json;
 use tokio_stream::StreamExt as _;
@@ -16,8 +15,8 @@ use crate::exit::{Exit, Failure};
 use crate::output::Output;
 use crate::paint::Tint;
 
-/// The limit for a copy in UTF-16, which is decoded in memory.
-const UTF16_MAX: usize = 512 << 20;
+/// The limit for one line of a file, far above any entry or syslog message.
+const LINE_MAX: usize = 16 << 20;
 
 pub(super) async fn run(ctx: &mut Context, command: AuditCommand) -> Result<Exit, Failure> {
     match command {
@@ -79,10 +78,9 @@ fn from_file(
             .remedy("give a readable copy of the audit log, or no file to read the node's log")
     };
     let source = text::open_argument(path).map_err(|e| wrong(e.into()))?;
-    for line in text::stream(source, UTF16_MAX).map_err(wrong)?.split(b'\n') {
-        each(&String::from_utf8_lossy(
-            &line.map_err(|e| wrong(e.into()))?,
-        ))?;
+    let mut lines = LineReader::new(source, LINE_MAX).map_err(wrong)?;
+    while let Some(line) = lines.next_line().map_err(wrong)? {
+        each(&line)?;
     }
     Ok(())
 }
@@ -122,6 +120,7 @@ async fn verify(ctx: &mut Context, files: &[PathBuf]) -> Result<Exit, Failure> {
         Ok(())
     };
     let end = read(ctx, files, &mut verify_line).await?;
+    verdict.finish();
     let missing = end.as_ref().and_then(|end| {
         let known = hashes.iter().find(|(n, _)| *n == end.lines);
         let is_there = end.lines == 0 || known.is_some_and(|(_, hash)| *hash == end.hash);

@@ -133,6 +133,12 @@ fn audit_log_is_verified_on_the_node_and_in_a_file() {
         let ran = mock.run(&["audit", "verify", file.to_str().unwrap()]);
         ran.assert_success(&["entries 1 to 30"]);
     }
+    std::fs::write(&file, &whole[..whole.len() - 9]).unwrap();
+    let (code, value) = mock.json(&["audit", "verify", file.to_str().unwrap()]);
+    assert_eq!(
+        (code, &value["trail"]["faults"][0]["line"]),
+        (1, &30.into())
+    );
     std::fs::write(&file, whole.replacen("alice", "mallory", 1)).unwrap();
     let (code, value) = mock.json(&["audit", "verify", file.to_str().unwrap()]);
     assert_eq!((code, &value["good"]), (1, &false.into()));
