@@ -6,11 +6,14 @@
 use crate::FORMAT;
 use crate::decode::record;
 use crate::error::BackupError;
-use ha_format::Record as _;
 use ha_format::backup::Backup;
-use ha_trust::passphrase;
+use ha_format::{RECORD_MAX, Record as _};
+use ha_trust::passphrase::{self, CipherError, MAGIC};
 use ring::{aead, pbkdf2};
+use std::fs::File;
+use std::io::{self, Read as _};
 use std::num::NonZeroU32;
+use std::path::Path;
 use zeroize::Zeroizing;
 
 /// Magic, format 1 and 600,000 PBKDF2 iterations. Later releases kept the format number, but store
@@ -18,6 +21,36 @@ use zeroize::Zeroizing;
 const PREFIX: &[u8] = b"HA-BACKUP\x01\x00\x09\x27\xc0";
 const ITERATIONS: u32 = 600_000;
 const SALT_LEN: usize = 16;
+/// The largest record, with room for the encryption's header and tag.
+const FILE_MAX: u64 = RECORD_MAX as u64 + 1024;
+
+/// Reads a file for [`open_backup`]. A wrong file, such as a disk image, is refused by its start.
+///
+/// # Errors
+/// Fails if the file is unreadable, is not a backup, or is larger than any backup.
+pub fn read_backup(path: &Path) -> io::Result<Vec<u8>> {
+    let file = File::open(path)?;
+    let mut bytes = Vec::new();
+    (&file).take(MAGIC.len() as u64).read_to_end(&mut bytes)?;
+    if bytes != MAGIC {
+        return Err(io::Error::other(CipherError::NotBackup));
+    }
+    let too_large = || {
+        let max = FILE_MAX >> 20;
+        io::Error::other(format!(
+            "corrupt backup file: no backup is larger than {max} MiB"
+        ))
+    };
+    if file.metadata().is_ok_and(|about| about.len() > FILE_MAX) {
+        return Err(too_large());
+    }
+    // A pipe has no size, so the read needs the limit too.
+    file.take(FILE_MAX).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > FILE_MAX {
+        return Err(too_large());
+    }
+    Ok(bytes)
+}
 
 /// Decrypts and decodes a backup file.
 ///

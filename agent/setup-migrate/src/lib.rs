@@ -21,7 +21,7 @@ mod records;
 mod replay;
 mod rules;
 
-pub use backup::{decode_backup, open_backup};
+pub use backup::{decode_backup, open_backup, read_backup};
 pub use directory::upgrade_data_dir;
 pub use error::{BackupError, MigrationError, MigrationFailure};
 

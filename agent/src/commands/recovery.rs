@@ -56,7 +56,8 @@ pub async fn restore(args: RestoreArgs, output: Output) -> Result<(), BoxError> 
         problems
     })?;
     Identity::check_unclaimed(&agent.data_dir)?;
-    let encrypted = std::fs::read(&file).map_err(|e| format!("{}: {e}", file.display()))?;
+    let encrypted =
+        ha_setup_migrate::read_backup(&file).map_err(|e| format!("{}: {e}", file.display()))?;
     let describe = |e| format!("{}: {e}", file.display());
     let passphrase = passphrase::ask(passphrase_file.as_deref(), false)?;
     let backup = ha_setup_migrate::open_backup(&passphrase, &encrypted).map_err(describe)?;

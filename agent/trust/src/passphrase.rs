@@ -14,7 +14,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
-const MAGIC: &[u8] = b"HA-BACKUP";
+/// The start of every backup file.
+pub const MAGIC: &[u8] = b"HA-BACKUP";
 const FORMAT: u8 = 1;
 /// The Argon2id cost: RFC 9106's second recommendation, with one lane.
 const COST: KdfCost = KdfCost {
@@ -102,7 +103,16 @@ fn from_file(file: &Path) -> Result<String, ReadError> {
     let saved = Zeroizing::new(text::read_saved(File::open(file)?, FILE_MAX)?);
     let (encoding, mark) = Encoding::detect(&saved);
     let text = Zeroizing::new(text::utf8(encoding.decode(&saved[mark..])?)?);
-    let line = text.lines().next().unwrap_or_default();
+    // A blank line is skipped, unless it is long enough to have encrypted a backup.
+    let is_passphrase = |line: &&str| !line.trim().is_empty() || check_length(line).is_ok();
+    let line = text
+        .lines()
+        .find(is_passphrase)
+        .ok_or_else(|| ReadError::Content {
+            line: 0,
+            found: "no text".to_owned(),
+            remedy: "write the passphrase on the file's first line",
+        })?;
     let plain = line.strip_suffix('\r').unwrap_or(line).to_owned();
     Ok(prefer_plain(plain, undecoded_line(&saved)))
 }
@@ -122,7 +132,8 @@ fn undecoded_line(saved: &[u8]) -> Option<String> {
 /// Their backups are encrypted with the file's byte order mark, zero bytes or carriage return, or
 /// with the line ending of `HA_PASSPHRASE`.
 ///
-/// The list also allows for the blank that `echo WORDS > FILE` appends in `cmd.exe`.
+/// The list also allows for the quotes and the final blank that `echo "WORDS" > FILE` writes in
+/// `cmd.exe`, whether that file made the backup or is to open it.
 pub fn spellings(passphrase: &str) -> Zeroizing<Vec<String>> {
     let mut all = Zeroizing::new(vec![passphrase.to_owned()]);
     for (mark, encoding) in [
@@ -142,6 +153,15 @@ pub fn spellings(passphrase: &str) -> Zeroizing<Vec<String>> {
         all.extend(["\n", "\r\n"].map(|end| format!("{mark}{passphrase}{end}")));
     }
     all.push(toggle_final_blank(passphrase));
+    let words = passphrase.strip_suffix(' ').unwrap_or(passphrase);
+    let other = match words
+        .strip_prefix('"')
+        .and_then(|rest| rest.strip_suffix('"'))
+    {
+        Some(unquoted) => unquoted.to_owned(),
+        None => format!("\"{words}\""),
+    };
+    all.extend([toggle_final_blank(&other), other]);
     all
 }
 
@@ -268,6 +288,18 @@ mod tests {
         let echoed = read(format!("{typed} \r\n").as_bytes()).unwrap();
         assert!(echoed.ends_with(' ') && spellings(typed).contains(&echoed));
         assert!(spellings(&echoed).iter().any(|spelling| spelling == typed));
+        for end in ["\r\n", " \r\n"] {
+            let quoted = read(format!("\"{typed}\"{end}").as_bytes()).unwrap();
+            assert!(spellings(typed).contains(&quoted));
+            assert!(spellings(&quoted).iter().any(|spelling| spelling == typed));
+            assert_eq!(read(format!("{end}{typed}").as_bytes()).unwrap(), typed);
+            assert!(
+                read(end.as_bytes())
+                    .unwrap_err()
+                    .to_string()
+                    .contains("no text")
+            );
+        }
         check_length(&read("\u{feff}eleven long".as_bytes()).unwrap()).unwrap();
         let error = read(b"B\xfcro in a code page").unwrap_err().to_string();
         assert!(

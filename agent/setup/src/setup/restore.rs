@@ -26,7 +26,7 @@ pub(super) fn open(options: &Options) -> Result<Option<Box<Backup>>, RestoreErro
     let Some(path) = options.restore.clone() else {
         return Ok(None);
     };
-    let encrypted = match std::fs::read(&path) {
+    let encrypted = match ha_setup_migrate::read_backup(&path) {
         Ok(encrypted) => encrypted,
         Err(why) => return Err(RestoreError::Read { path, why }),
     };

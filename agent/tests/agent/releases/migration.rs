@@ -182,3 +182,17 @@ fn wrong_passphrase_and_truncated_backup_are_refused() {
         );
     }
 }
+
+#[test]
+fn a_huge_file_is_refused_as_a_backup_without_being_read() {
+    for (start, cause) in [
+        ("vhdxfile", "not an ha-agent backup"),
+        ("HA-BACKUP", "384 MiB"),
+    ] {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        fs::write(&file, start).unwrap();
+        file.as_file().set_len(400 << 20).unwrap();
+        let error = ha_setup_migrate::read_backup(file.path()).err().unwrap();
+        assert!(error.to_string().contains(cause), "{error}");
+    }
+}
