@@ -94,6 +94,8 @@ struct SourceLine {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Ledger {
     pub outline: Outline,
+    /// Whether the input is too large for one cluster.
+    pub exceeds_limit: bool,
     /// What the user must complete before the result works.
     pub warnings: Vec<String>,
     /// The addresses of the VRRP instances that are left out.
@@ -380,6 +382,15 @@ impl Ledger {
                 abbreviated(&remedy.into(), MESSAGE_MAX),
             ));
         }
+    }
+
+    /// Returns a ledger that has only the line `at`, without an outcome, and the line's new ID.
+    pub(crate) fn only(&self, at: LineId) -> (Ledger, LineId) {
+        let line = &self.lines[at.0];
+        let mut ledger = Ledger::default();
+        ledger.file(&self.files[line.file]);
+        let at = ledger.line(line.number, &line.words);
+        (ledger, at)
     }
 
     /// Whether `at` comes after `other` in the same file.

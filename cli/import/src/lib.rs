@@ -30,6 +30,7 @@ use draft::ClusterDraft;
 use findings::Ledger;
 use ha_core::model::{BINDINGS_LIMIT, BINDINGS_MAX};
 use haproxy::{Preprocessor, Variables};
+use outline::SECTIONS_MAX;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use vips::VipTable;
@@ -75,6 +76,8 @@ pub struct ImportResult {
     pub cluster: String,
     /// Whether `ha-agent check` accepts the result. If not, some line is refused.
     pub is_valid: bool,
+    /// Whether the input is too large for one cluster, which [`sections_to_skip`] cannot remedy.
+    pub exceeds_limit: bool,
     /// The sections that are not selected.
     pub left_out: Vec<SectionName>,
     /// Ordered by severity, the most severe last.
@@ -129,6 +132,17 @@ pub fn sections_to_skip(request: &ImportRequest<'_>, selection: &Selection) -> O
 fn convert(request: &ImportRequest<'_>, ledger: &mut Ledger) -> (ImportResult, ClusterDraft) {
     let mut vips = VipTable::default();
     let draft = read(request, &mut vips, ledger);
+    if let Some(at) = ledger.outline.first_excess() {
+        let (mut refusal, at) = ledger.only(at);
+        let message = format!("the input has more than {SECTIONS_MAX} sections");
+        refusal.refuse(
+            at,
+            message,
+            "split it, and import each part into its own cluster",
+        );
+        refusal.exceeds_limit = true;
+        return (finish(ClusterDraft::default(), &vips, refusal), draft);
+    }
     for (at, address) in std::mem::take(&mut ledger.left_out_addresses) {
         if vips.has(address) {
             let message = format!(
@@ -192,6 +206,7 @@ fn finish(mut draft: ClusterDraft, vips: &VipTable, ledger: Ledger) -> ImportRes
     let warnings = ledger.warnings.clone();
     let comments = warnings.iter().map(|text| format!("WARNING: {text}."));
     draft.comments.extend(comments);
+    let exceeds_limit = ledger.exceeds_limit;
     let report = ledger.into_report();
     let refused = report
         .findings
@@ -225,6 +240,7 @@ fn finish(mut draft: ClusterDraft, vips: &VipTable, ledger: Ledger) -> ImportRes
     ImportResult {
         cluster: draft.to_string(),
         is_valid: false,
+        exceeds_limit,
         left_out,
         findings: report.findings,
         count: report.count,

@@ -7,6 +7,8 @@ use std::fmt;
 
 /// The number of names that an error lists.
 const NAMES_SHOWN: usize = 20;
+/// `cluster.toml` allows 1024 frontends and 1024 backends.
+pub(crate) const SECTIONS_MAX: usize = 2048;
 
 /// The sections to import, each as `NAME` or `KEYWORD/NAME`. The default is all.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -157,6 +159,20 @@ impl Outline {
 
     pub(crate) fn has_services(&self) -> bool {
         self.sections.values().any(|s| s.role == Role::Service)
+    }
+
+    /// The first selected section beyond [`SECTIONS_MAX`] of its role. No cluster can hold such an
+    /// input, so import does not spend time on converting it.
+    pub(crate) fn first_excess(&self) -> Option<LineId> {
+        [Role::Service, Role::Instance, Role::Part]
+            .into_iter()
+            .find_map(|role| {
+                let mut selected = self
+                    .sections
+                    .iter()
+                    .filter(|(_, s)| s.role == role && !s.is_left_out);
+                selected.nth(SECTIONS_MAX).map(|(at, _)| *at)
+            })
     }
 
     fn is_skipped(&self, section: &Section) -> bool {

@@ -2,6 +2,7 @@
 
 use crate::findings::{Ledger, LineId};
 use crate::position::OutputTable;
+use ha_config::cluster_file::tables_max;
 use ha_config::{AgentConfig, Problem, parse_cluster};
 use std::path::Path;
 
@@ -16,7 +17,9 @@ pub(crate) fn check_cluster(cluster: &str, ledger: &mut Ledger) -> bool {
     // Line 0 only counts further problems, and line 1 stands for the whole file.
     for problem in problems.0.iter().filter(|p| p.line > 0) {
         if problem.line == 1 {
-            let at = origin(&lines, first_excess(&lines, problem), ledger);
+            ledger.exceeds_limit = true;
+            let at =
+                first_excess(&lines, &problem.key).and_then(|index| origin(&lines, index, ledger));
             let message = format!(
                 "the result exceeds a limit of {CLUSTER_FILE}: {}",
                 described(problem)
@@ -79,15 +82,12 @@ fn refuse(problem: &Problem, table: Option<LineId>, ledger: &mut Ledger) {
     ledger.refuse_input(at, message, problem.remedy.as_str());
 }
 
-/// The index of a line in the first table that is beyond a limit of the whole file.
-fn first_excess(lines: &[&str], limit: &Problem) -> usize {
-    let headers = (0..lines.len()).filter(|n| lines[*n].starts_with("[["));
-    let headers: Vec<usize> = headers.collect();
-    let fitting = headers.partition_point(|end| {
-        let parsed = parse_cluster(CLUSTER_FILE, &lines[..*end].join("\n"));
-        !parsed.is_err_and(|all| all.0.iter().any(|p| p.line == 1 && p.key == limit.key))
-    });
-    headers[..fitting].last().copied().unwrap_or_default()
+/// The index of the first `[[key]]` header beyond the limit, if the limit counts such tables.
+fn first_excess(lines: &[&str], key: &str) -> Option<usize> {
+    let header = format!("[[{key}]]");
+    (0..lines.len())
+        .filter(|n| lines[*n] == header)
+        .nth(tables_max(key)?)
 }
 
 /// The input line that the table around an output line comes from.

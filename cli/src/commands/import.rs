@@ -53,10 +53,10 @@ pub(super) fn run(ctx: &Context, args: &ImportArgs) -> Result<Exit, Failure> {
     let lost = imported.count.refused;
     let is_accepted = imported.is_valid && (lost == 0 || args.partial);
     let cluster = is_accepted.then_some(imported.cluster.as_str());
-    let rerun = match is_accepted {
-        true => None,
-        false => ha_import::sections_to_skip(&request, &selection)
-            .map(|names| rerun::with_skipped(&names)),
+    let rerun = if is_accepted || imported.exceeds_limit {
+        None
+    } else {
+        ha_import::sections_to_skip(&request, &selection).map(|names| rerun::with_skipped(&names))
     };
     if ctx.out.is_json() {
         ctx.out.json(&Document {
@@ -143,7 +143,28 @@ fn text(path: &Path) -> Result<String, Failure> {
             "warning: {name}:{line}: characters that are not UTF-8, probably in a Windows code page, were replaced: save the file as UTF-8 and import it again"
         );
     }
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
+    let saved = String::from_utf8_lossy(&bytes);
+    let plain = without_colours(&saved);
+    if plain.len() < saved.len() {
+        let name = input::name(path);
+        eprintln!("warning: {name}: the file has a terminal's colour codes, which were ignored");
+    }
+    Ok(plain)
+}
+
+/// Removes the colour codes that a terminal's log or `grep --color=always` leaves in a copy.
+fn without_colours(text: &str) -> String {
+    const START: &str = "\x1b[";
+    let mut pieces = text.split(START);
+    let mut plain = pieces.next().unwrap_or_default().to_owned();
+    for piece in pieces {
+        let command = piece.trim_start_matches(|c: char| c.is_ascii_digit() || c == ';');
+        match command.strip_prefix(['m', 'K']) {
+            Some(rest) => plain.push_str(rest),
+            None => plain.extend([START, piece]),
+        }
+    }
+    plain
 }
 
 fn files(texts: &[(String, String)]) -> Vec<InputFile<'_>> {

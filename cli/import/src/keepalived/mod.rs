@@ -78,6 +78,9 @@ pub(crate) fn read(
     let is_empty =
         entries.is_empty() || (request.haproxy.is_empty() && !entries.iter().any(is_service));
     outline::retain_selected(&mut entries, ledger);
+    if ledger.outline.first_excess().is_some() {
+        return;
+    }
     let named = entries.iter().rev().map(|e| ((e.word(0), e.word(1)), e));
     let mut importer = Importer {
         ledger,

@@ -60,6 +60,21 @@ fn limit_is_reported_once_where_it_is_exceeded() {
 }
 
 #[test]
+fn far_too_many_sections_are_refused_without_a_conversion() {
+    let listen = |n| format!("listen s{n}\n bind *:{n}\n");
+    let haproxy: String = (1..=3000).map(listen).collect();
+    let service = |n| format!("virtual_server 10.0.0.100 {n} {{\n}}\n");
+    let text: &String = &(1..=3000).map(service).collect();
+    for found in [
+        of(&haproxy),
+        imported(&[], &[InputFile { name: "k", text }]),
+    ] {
+        assert_only_refusal(&found, 2 * 2048 + 1, "more than 2048 sections");
+        assert!(found.exceeds_limit && !found.is_valid);
+    }
+}
+
+#[test]
 fn one_mistake_causes_one_refusal() {
     let backend = |line: &str| format!("{FRONTEND}backend b\n {line}\n");
     for (text, line, cause) in [

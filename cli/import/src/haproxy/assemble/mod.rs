@@ -19,14 +19,12 @@ use crate::draft::{ClusterDraft, STICKY_SESSIONS_MAX_KEYS, tables};
 use crate::findings::Ledger;
 use crate::haproxy::server::ServerHost;
 use crate::names::{NameAllocator, clean};
+use crate::outline::SECTIONS_MAX;
 use crate::position::OutputTable;
 use crate::value::{Table, TableExt as _, Value};
 use crate::vips::{VipTable, VirtualIp};
 use crate::{BINDINGS_LIMIT, BINDINGS_MAX, Node};
 use std::collections::{BTreeMap, BTreeSet};
-
-/// `cluster.toml` allows 1024 frontends and 1024 backends.
-const SECTIONS_MAX: usize = 2048;
 
 /// State shared between sections during assembly.
 struct Assembler<'a, 'b> {
@@ -92,6 +90,9 @@ pub(crate) fn assemble(
     let defined = backends.map(|p| p.name).collect();
     let before = proxies.len();
     selected::retain_selected(&mut proxies, ledger);
+    if ledger.outline.first_excess().is_some() {
+        return;
+    }
     // The user may select only sections of keepalived.
     let needs_service = !files.is_empty() && (proxies.len() == before || !proxies.is_empty());
     let proxies = omitted::keep_services(proxies, is_export, ledger);
@@ -216,6 +217,7 @@ fn read<'a>(sections: &[Section<'a>], ledger: &mut Ledger) -> Vec<Proxy<'a>> {
         if found.len() >= SECTIONS_MAX {
             let message = format!("the file has more than {SECTIONS_MAX} sections");
             ledger.refuse(own.at, message, "split the file");
+            ledger.exceeds_limit = true;
             cover(ledger);
             continue;
         }
