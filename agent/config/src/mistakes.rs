@@ -14,6 +14,10 @@ pub(crate) fn explain(line: &str, message: &str) -> Option<(String, String)> {
             remedy.to_owned(),
         ));
     }
+    if line.contains("\x1b[") {
+        let remedy = "copy the file itself instead of a terminal's output";
+        return Some(("a terminal's colour codes".to_owned(), remedy.to_owned()));
+    }
     let strings = regex(r#""(?:[^"\\]|\\.)*"|'[^']*'|#.*"#);
     let unquoted = strings.replace_all(line, "");
     let is_in_string = ["escape", "unicode", "basic string"].map(|part| message.contains(part));

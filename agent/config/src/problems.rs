@@ -119,6 +119,14 @@ impl<'a> Checker<'a> {
     /// Records an error of the TOML parser.
     pub(crate) fn syntax(&mut self, e: &toml::de::Error) {
         let at = e.span().map_or(0, |s| s.start);
+        // The top level has no header to point at, and its first line belongs to another key.
+        if e.span().is_none_or(|span| span.end == 0)
+            && let Some(key) = e.message().strip_prefix("missing field ")
+        {
+            let key = key.trim_matches('`');
+            let remedy = format!("add a line `{key} = ...` at the top of the file");
+            return self.problem(0, key, "no value for this required key", remedy);
+        }
         let whole_line = self.line_text(at);
         let key = whole_line.split('=').next().unwrap_or("");
         let key = key.trim().trim_matches(['[', ']']);

@@ -55,6 +55,10 @@ fn an_import_gives_the_same_configuration() {
     for content in saved(text) {
         run_with(&mock, &args, &content).assert_exactly(0, &plain.out);
     }
+    let coloured = text.replace("listen", "\x1b[01;34m\x1b[Klisten\x1b[m");
+    let ran = run_with(&mock, &args, coloured.as_bytes());
+    ran.assert_err(&["colour codes"]);
+    assert_eq!((ran.code, &ran.out), (0, &plain.out));
     let comment = run_with(&mock, &args, &[text.as_bytes(), b"# B\xfcro\n"].concat());
     assert_eq!((comment.code, comment.err), (0, plain.err));
     let value = [text.as_bytes(), b" description B\xfcro\n"].concat();
@@ -77,4 +81,14 @@ fn a_backup_opens_with_the_typed_passphrase() {
     let content = "\u{feff}made up for this test\r\n";
     run_with(&mock, &args, content.as_bytes()).assert_code(0);
     ha_trust::passphrase::decrypt("made up for this test", &fs::read(&backup).unwrap()).unwrap();
+}
+
+#[test]
+fn blank_lines_after_a_secret_are_not_part_of_it() {
+    let mock = Mock::new();
+    for (content, value) in [("words\r\n \r\n\t", "words"), ("words \r\n \r\n", "words ")] {
+        let ran = run_with(&mock, &["secret", "set", "s"], content.as_bytes());
+        mock.assert_last_request(&[&format!("{:?}", value.as_bytes())]);
+        assert_eq!(ran.err.contains("ends with a space"), value.ends_with(' '));
+    }
 }

@@ -19,6 +19,7 @@ fn typing_mistakes_are_named_with_their_line() {
         ("role = “server”", "the curly quote “"),
         ("role = \"server”", "the curly quote ”"),
         ("role =\u{a0}\"server\"", "U+00A0"),
+        ("\x1b[34mrole\x1b[0m = 'server'", "colour codes"),
     ] {
         let message = agent(line).unwrap_err().to_string();
         let is_named = message.starts_with("agent.toml:4: ") && message.contains(cause);
@@ -108,4 +109,39 @@ fn names_that_differ_only_in_case_get_a_warning() {
 fn line_ends_without_a_line_feed_are_named() {
     let found = parse_cluster("c", &GOOD.replace('\n', "\r")).unwrap_err();
     assert_first(&found, "", "carriage return", "CRLF");
+}
+
+#[test]
+fn a_missing_key_is_not_blamed_on_the_first_line() {
+    for start in ["", "# A comment\n"] {
+        let text = format!("{start}name = 'a'\ndata_dir = '/x'\n");
+        let problems = AgentConfig::parse("a", &text).unwrap_err();
+        assert_first(&problems, "listen", "required", "`listen = ...`");
+    }
+}
+
+#[test]
+fn text_that_powershell_garbled_gets_a_warning() {
+    let of = |text: &str| agent_warnings("a", &format!("facts = {{ site = '{text}' }}"));
+    for (text, meant) in [
+        ("Z├╝rich", 'ü'),
+        ("ZÃ¼rich", 'ü'),
+        ("Caf├®", 'é'),
+        ("A ΓÇô B", '–'),
+    ] {
+        assert!(
+            of(text)[0].contains(&format!("garbled \"{meant}\"")),
+            "{text}"
+        );
+    }
+    for text in [
+        "Zürich",
+        "Größe",
+        "Fuß–Weg",
+        "SÃO PAULO",
+        "CAFÉ–BAR",
+        "東京",
+    ] {
+        assert_eq!(of(text), [""; 0]);
+    }
 }

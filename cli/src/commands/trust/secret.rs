@@ -25,11 +25,12 @@ pub(in crate::commands) async fn run(
 ) -> Result<Exit, Failure> {
     match command {
         SecretCommand::Set { name } => {
-            let value = read_value(&name)?;
+            let value = read_input(&name)?;
             let message = ctx
                 .cluster
-                .set_secret(name, value.as_bytes().to_vec())
+                .set_secret(name.clone(), value.as_bytes().to_vec())
                 .await?;
+            warn_of_final_space(&name, &value);
             print_message(ctx, message)?;
         }
         SecretCommand::List => return list(ctx).await,
@@ -48,6 +49,12 @@ pub(in crate::commands) async fn run(
 /// Reads the value from a hidden prompt or standard input, without the line ending. An argument
 /// would be visible in the process list and the shell history.
 pub(in crate::commands) fn read_value(name: &str) -> Result<Zeroizing<String>, Failure> {
+    let value = read_input(name)?;
+    warn_of_final_space(name, &value);
+    Ok(value)
+}
+
+fn read_input(name: &str) -> Result<Zeroizing<String>, Failure> {
     if io::stdin().is_terminal() {
         let value = prompt_hidden(&format!("value of {name}: ")).map_err(Failure::usage)?;
         if prompt_hidden("repeat the value: ").map_err(Failure::usage)? != value {
@@ -57,22 +64,26 @@ pub(in crate::commands) fn read_value(name: &str) -> Result<Zeroizing<String>, F
     }
     let read = text::read_bytes(io::stdin(), READ_MAX).and_then(text::utf8);
     let read = read.map_err(|why| Failure::usage(format!("cannot read standard input: {why}")))?;
-    let text = Zeroizing::new(
-        Zeroizing::new(read)
-            .trim_end_matches(['\r', '\n'])
-            .to_owned(),
-    );
+    let mut text = Zeroizing::new(read);
+    // The value ends with its last line that is not blank.
+    let visible = text.trim_end().len();
+    if let Some(blanks) = text[visible..].find(['\r', '\n']) {
+        text.truncate(visible + blanks);
+    }
     if text.is_empty() {
         return Err(Failure::usage("standard input is empty")
             .remedy("run it in a terminal, or pipe the value into it"));
     }
-    // Another server checks the value, so the blank may be intended.
-    if text.ends_with(' ') {
+    Ok(text)
+}
+
+/// Another server checks the value, so the space may be intended.
+fn warn_of_final_space(name: &str, value: &str) {
+    if value.ends_with(' ') && !io::stdin().is_terminal() {
         note(&format!(
             "warning: the value of {name} ends with a space, which is kept; if `echo` in cmd.exe added it, set the value again without a space before `|` or `>`"
         ));
     }
-    Ok(text)
 }
 
 async fn list(ctx: &mut Context) -> Result<Exit, Failure> {
