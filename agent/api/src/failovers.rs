@@ -452,6 +452,7 @@ async fn answers_ping(cx: &Context, address: IpAddr) -> bool {
         address,
         port: 0,
         within: PROBE_TIMEOUT,
+        connect_within: None,
         header: None,
     };
     cx.env.prober.probe(ping).await.status == CheckStatus::L4Ok

@@ -13,7 +13,7 @@ const EXPLANATION: &str = "
 /// The keys that stay outside `all` when checks are combined, and their aliases.
 const SCHEDULE: &str = "inter fastinter downinter timeout rise fall spread interval probe_interval \
     pass_detect_interval passdetect_interval receive pass_detect_count passdetect_count \
-    fail_detect_count faildetect";
+    fail_detect_count faildetect connect_timeout";
 const NEW_LINE: &str = "\n    ";
 
 /// Rewrites a generated `cluster.toml`. Hooks and the checks between nodes stay.

@@ -8,7 +8,7 @@ use tokio::io::AsyncReadExt as _;
 
 pub(crate) async fn probe(asked: &Probe) -> CheckResult {
     let progress = ProbeProgress::default();
-    with_timeout(asked.within, &progress, async {
+    with_timeout(asked, &progress, async {
         let mut stream = connect(asked).await?;
         progress.enter(ProbePhase::Answer);
         let mut line = Vec::new();

@@ -15,7 +15,7 @@ pub(crate) async fn probe(
     stores: &TrustStores,
 ) -> CheckResult {
     let progress = ProbeProgress::default();
-    with_timeout(asked.within, &progress, async {
+    with_timeout(asked, &progress, async {
         if let Some(options) = asked.kind.options().filter(|o| o.ssl) {
             let request = TlsRequest {
                 sni: options.sni.as_deref(),

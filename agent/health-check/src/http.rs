@@ -14,7 +14,7 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 
 pub(crate) async fn probe(asked: &Probe, check: &HttpCheck, stores: &TrustStores) -> CheckResult {
     let (progress, to) = (ProbeProgress::default(), asked.to());
-    with_timeout(asked.within, &progress, async {
+    with_timeout(asked, &progress, async {
         let Some(tls) = &check.tls else {
             let stream = connect(asked).await?;
             progress.enter(ProbePhase::Answer);

@@ -11,7 +11,7 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpSocket, TcpStream};
 
 pub(crate) async fn probe(asked: &Probe, close: CheckClose) -> CheckResult {
-    with_timeout(asked.within, &ProbeProgress::default(), async {
+    with_timeout(asked, &ProbeProgress::default(), async {
         let stream = connect_with(asked, |socket| {
             if close == CheckClose::Rst {
                 sockets::delay_handshake(socket);

@@ -36,7 +36,7 @@ pub(crate) async fn probe(
     stores: &TrustStores,
 ) -> CheckResult {
     let progress = ProbeProgress::default();
-    with_timeout(asked.within, &progress, async {
+    with_timeout(asked, &progress, async {
         let request = TlsRequest { sni, verify: false };
         let stream = open(asked, request, stores, &progress).await?;
         let found = CheckResult::of(CheckStatus::L6Ok);

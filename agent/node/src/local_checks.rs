@@ -294,7 +294,7 @@ impl LocalChecks {
         };
         local.in_flight = true;
         let of = local.run.check().kind.clone();
-        let lost = self.clock.sleep(probe.within + LOST_AFTER);
+        let lost = self.clock.sleep(probe.total_timeout() + LOST_AFTER);
         let probing = self.prober.probe(probe);
         self.in_flight.push(Box::pin(async move {
             let result = match select(probing, lost).await {

@@ -212,6 +212,7 @@ impl ManagedFiles {
                 address: self.cx.member.address,
                 port: 0,
                 within: hook.wait,
+                connect_within: None,
                 header: None,
             });
             let ended = run.await;

@@ -58,6 +58,15 @@ pub(super) fn problem(
             needs,
             ..
         }) => new_value("on_down", "finish", needs),
+        // A backend has a key of the same name, which every version stores.
+        Err(RecordError::NotYet {
+            what: key @ "connect_timeout",
+            needs,
+            ..
+        }) => {
+            let what = "a setting of a check".to_owned();
+            (key, only_line_with(text, key), what, needs)
+        }
         Err(RecordError::NotYet { what, needs, .. }) => {
             let line = match line_of(text, &format!("[{what}]")) {
                 0 => line_of(text, what),

@@ -124,7 +124,7 @@ impl NodeChecks {
             return None;
         }
         let mut reason = HealthReason::of(&result, &probe.kind).summary();
-        if result.took >= PROBE_WITHIN && probe.within > PROBE_WITHIN {
+        if result.took >= PROBE_WITHIN && probe.total_timeout() > PROBE_WITHIN {
             // A slow reply may be normal. A connect timeout must count, because Windows Firewall
             // keeps a closed port silent.
             if result.status != CheckStatus::L4Tout {

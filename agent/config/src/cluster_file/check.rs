@@ -175,6 +175,9 @@ pub struct RawCheck {
     /// Timeout of one check. Default: `inter`.
     #[serde(alias = "receive")]
     pub timeout: Option<Spanned<ConfigDuration>>,
+    /// Separate timeout for the TCP connection and its TLS handshake. If it is set, `timeout`
+    /// starts once the check is connected, like HAProxy's `timeout check`.
+    pub connect_timeout: Option<Spanned<ConfigDuration>>,
     /// Consecutive passes that mark the server up, 1 to 1000. Default: `2`.
     #[serde(alias = "pass_detect_count", alias = "passdetect_count")]
     pub rise: Option<Spanned<u16>>,
@@ -227,6 +230,7 @@ impl RawCheck {
     pub fn schedule(&self) -> PresentKeys {
         present!(
             self: agent, agent_inter, inter, fastinter, downinter, timeout, rise, fall, spread, seen_by,
+            connect_timeout,
         )
     }
 }
@@ -285,6 +289,10 @@ pub(crate) fn parse(
         fastinter: checker.positive("backend.check.fastinter", raw.fastinter.as_ref(), inter),
         downinter: checker.positive("backend.check.downinter", raw.downinter.as_ref(), inter),
         timeout: checker.positive("backend.check.timeout", raw.timeout.as_ref(), inter),
+        connect_timeout: raw
+            .connect_timeout
+            .as_ref()
+            .map(|found| checker.positive("backend.check.connect_timeout", Some(found), inter)),
         rise: parse_count(
             checker,
             "backend.check.rise",

@@ -222,8 +222,9 @@ impl VipChecks {
             let address = check.addr.unwrap_or(own);
             let is_scheduled = tracked.run.next_deadline() <= now;
             if (is_scheduled || tracked.repeat_at.is_some_and(|at| at <= now))
-                && let Some(probe) = check.kind.probe(address, None, check.timeout)
+                && let Some(mut probe) = check.kind.probe(address, None, check.timeout)
             {
+                probe.connect_within = check.connect_timeout;
                 tracked.repeat_at = None;
                 if is_scheduled {
                     tracked.run.begin(now);

@@ -44,7 +44,11 @@ pub struct Check {
     /// The interval while its state is changing.
     pub fastinter: Duration,
     pub downinter: Duration,
+    /// The limit for the whole check, or only for the response if `connect_timeout` is set.
     pub timeout: Duration,
+    /// A separate limit for connecting, including the TLS handshake.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub connect_timeout: Option<Duration>,
     /// Consecutive passes that mark the server up. At least 1.
     pub rise: u16,
     /// Consecutive failures that mark it down. At least 1.
@@ -68,6 +72,7 @@ impl Check {
             fastinter: INTER,
             downinter: INTER,
             timeout: INTER,
+            connect_timeout: None,
             rise: 2,
             fall: 3,
             spread: 0,
@@ -75,6 +80,11 @@ impl Check {
             addr: None,
             agent: None,
         }
+    }
+
+    /// Returns the longest time that one check can take.
+    pub fn total_timeout(&self) -> Duration {
+        self.connect_timeout.unwrap_or_default() + self.timeout
     }
 }
 
@@ -170,6 +180,8 @@ pub struct Probe {
     pub port: u16,
     /// The timeout.
     pub within: Duration,
+    /// A separate timeout for connecting. If it is set, `within` starts once the probe is connected.
+    pub connect_within: Option<Duration>,
     /// Set if the server expects a PROXY header.
     pub header: Option<ProbeHeader>,
 }
@@ -193,6 +205,7 @@ impl Probe {
             address: to.ip(),
             port: to.port(),
             within,
+            connect_within: None,
             header: None,
         }
     }
@@ -214,11 +227,17 @@ impl Probe {
         }
     }
 
-    /// Limits the timeout to `bound`.
+    /// Returns the longest time that the probe can take.
+    pub fn total_timeout(&self) -> Duration {
+        self.connect_within.unwrap_or_default() + self.within
+    }
+
+    /// Gives the whole probe one timeout of at most `bound`.
     #[must_use]
     pub fn at_most(self, bound: Duration) -> Probe {
         Probe {
-            within: self.within.min(bound),
+            within: self.total_timeout().min(bound),
+            connect_within: None,
             ..self
         }
     }

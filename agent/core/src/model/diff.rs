@@ -315,7 +315,7 @@ differences!(of_persistence, Persistence {
 } but);
 differences!(of_check(style), Check {
     kind as |key, old, new| check_kind(key, old, new, style),
-    inter as shown, fastinter as shown, downinter as shown, timeout as shown,
+    inter as shown, fastinter as shown, downinter as shown, timeout as shown, connect_timeout as shown,
     rise as shown, fall as shown, spread as percent, seen_by as shown, addr as shown, agent as shown,
 } but);
 

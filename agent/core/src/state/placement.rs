@@ -98,7 +98,11 @@ impl<'a> Placement<'a> {
         let kind = check.kind.seen_from(side)?;
         let probe = kind.probe(at, self.server.port, check.timeout)?;
         let header = self.header().filter(|_| check.addr.is_none());
-        Some(Probe { header, ..probe })
+        Some(Probe {
+            header,
+            connect_within: check.connect_timeout,
+            ..probe
+        })
     }
 
     /// The ports that clients are forwarded to: its own, or those of its frontends.

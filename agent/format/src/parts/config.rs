@@ -164,6 +164,7 @@ structs! {
         seen_by: SeenBy,
         addr: Option<IpAddr>,
         agent: Option<AgentCheck>,
+        [5] connect_timeout: Option<Duration>,
     }
     AgentCheck { port: u16, inter: Duration }
 }

@@ -85,7 +85,10 @@ fn virtual_ips(at: RecordVersion) -> Vec<VirtualIp> {
     if at >= RecordVersion(2) {
         let listed = Floating {
             local_ports: LocalPorts::Listed(vec![PortRange::tcp(5432)]),
-            check: Some(Check::of(CheckKind::Icmp)),
+            check: Some(Check {
+                connect_timeout: (at >= RecordVersion(5)).then_some(MINUTE),
+                ..Check::of(CheckKind::Icmp)
+            }),
             on_all_down: OnAllDown::Release,
             on_gain: Some("promote".to_owned()),
             on_loss: Some("demote".to_owned()),
@@ -360,6 +363,7 @@ fn check() -> Check {
         fastinter: Duration::from_secs(1),
         downinter: MINUTE,
         timeout: Duration::from_millis(900),
+        connect_timeout: None,
         rise: 2,
         fall: 3,
         spread: 10,

@@ -40,7 +40,7 @@ enum Reply {
 /// As in HAProxy, an alert passes too: it shows that a TLS server is answering.
 pub(crate) async fn probe(asked: &Probe, sni: Option<&str>) -> CheckResult {
     let progress = ProbeProgress::default();
-    with_timeout(asked.within, &progress, async {
+    with_timeout(asked, &progress, async {
         greet(asked, sni, &all_suites(), &progress).await?;
         Ok(CheckResult::of(CheckStatus::L6Ok))
     })
@@ -94,7 +94,7 @@ async fn greet(
     let hello = client_hello(sni, suites)?;
     let mut stream = connect(asked).await?;
     reset_on_close(&stream);
-    progress.enter(ProbePhase::Handshake);
+    progress.enter(ProbePhase::Hello);
     let lost = |e: std::io::Error| failed(&format!("no reply to the TLS hello: {e}"));
     stream.write_all(&hello).await.map_err(lost)?;
     let mut record = [0; 5];

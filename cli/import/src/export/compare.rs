@@ -39,10 +39,11 @@ pub(super) fn canonical(key: &str, value: &Value) -> String {
             };
         }
         Value::InlineTable(table) => {
-            // In a check, `send_proxy = "off"` overrides the backend's setting.
+            // In a check, these keys do not have the defaults that they have in a backend.
+            let is_explicit = |key: &str| matches!(key, "send_proxy" | "connect_timeout");
             let pairs = table
                 .iter()
-                .filter(|(key, value)| *key == "send_proxy" || !is_default(key, value));
+                .filter(|(key, value)| is_explicit(key) || !is_default(key, value));
             let mut pairs: Vec<String> = pairs
                 .map(|(k, v)| format!("{k:?}={}", canonical(k, v)))
                 .collect();

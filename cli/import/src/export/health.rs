@@ -89,6 +89,14 @@ impl<'a> Health<'a> {
         };
         let (test, notes) = Test::of(server);
         notes.iter().for_each(|note| differs("check", note));
+        let connect = backend.connect_timeout.min(check.inter);
+        if check.connect_timeout.is_some_and(|own| own != connect) {
+            let limit = format_duration(connect);
+            differs(
+                "check",
+                &format!("HAProxy gives the check {limit} to connect"),
+            );
+        }
         let own = test.method().filter(|method| self.adopt(method, check));
         let mut options = match &own {
             Some(method) => format!(" check{}{}", method.options, schedule(check)),
@@ -213,7 +221,7 @@ impl<'a> Health<'a> {
         self.monitors.head(&format!("frontend {name}"));
         self.monitors.line("mode http");
         self.monitors.line(format!("bind {socket}"));
-        timeout(&mut self.monitors, "client", check.timeout);
+        timeout(&mut self.monitors, "client", check.total_timeout());
         self.monitors.line("monitor-uri /");
         // The parts report each result at once. `rise` and `fall` count the combined results.
         let inter = check.inter;
@@ -271,7 +279,7 @@ impl<'a> Health<'a> {
 
 fn timed_rules(method: &Method, check: &Check) -> Lines {
     let mut rules = method.rules.clone();
-    if check.timeout != check.inter {
+    if check.timeout != check.inter || check.connect_timeout.is_some() {
         timeout(&mut rules, "check", check.timeout);
     }
     rules

@@ -152,3 +152,19 @@ fn export_understands_aliases_and_compound_durations() {
         assert_round_trip("aliases", &cluster.replace("= 5000", "= 500000"), haproxy);
     }
 }
+
+#[test]
+fn the_timeouts_of_a_check_survive_the_round_trip() {
+    let base = with_key_names("bindings_max", "promise", "journal", "keep");
+    for (keys, differs) in [
+        ("timeout = '9s'", false),
+        ("connect_timeout = '5s'", false),
+        ("connect_timeout = '1s', timeout = '9s'", true),
+    ] {
+        let cluster = base.replace("tcp = 9100", &format!("http = 80, {keys}"));
+        let exported = export(&cluster, &[]).unwrap().haproxy;
+        assert!(exported.contains("timeout check"), "{exported}");
+        assert_eq!(exported.contains("5s to connect"), differs, "{exported}");
+        assert_round_trip(keys, &cluster, false);
+    }
+}

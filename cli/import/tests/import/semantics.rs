@@ -254,3 +254,28 @@ fn stats_users_get_a_free_name_and_a_password_that_suits_their_role() {
     ];
     assert_eq!(found.commands, expected);
 }
+
+#[test]
+fn timeout_check_limits_only_the_response() {
+    for (lines, inter, expected) in [
+        (
+            "option httpchk\n timeout check 10s",
+            "2s",
+            (Some(2000), 10_000),
+        ),
+        (
+            "option smtpchk\n timeout check 300",
+            "9s",
+            (Some(5000), 300),
+        ),
+        ("option httpchk", "9s", (None, 9000)),
+        ("timeout check 10s", "9s", (None, 5000)),
+    ] {
+        let text =
+            format!("listen a\n bind *:80\n {lines}\n server s 10.0.1.1:80 check inter {inter}\n");
+        let backend = config(&of(&text)).backends.remove(0);
+        let check = backend.servers[0].check.clone().or(backend.check).unwrap();
+        let connect = check.connect_timeout.map(|time| time.as_millis());
+        assert_eq!((connect, check.timeout.as_millis()), expected, "{lines}");
+    }
+}

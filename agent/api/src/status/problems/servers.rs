@@ -72,7 +72,7 @@ impl<'a> Grouping<'a> {
             let lost = self.symptoms.iter().find(is_loss)?.since?;
             let place = self.place(server)?;
             let check = place.check()?;
-            Some(self.wall.saturating_since(lost) > check.inter + check.timeout)
+            Some(self.wall.saturating_since(lost) > check.inter + check.total_timeout())
         };
         self.is_on_missing_node(server) && was_checked() != Some(true)
     }

@@ -320,6 +320,7 @@ impl CheckKind {
             address,
             port: self.port().or(server_port).unwrap_or(0),
             within,
+            connect_within: None,
             header: None,
         })
     }

@@ -69,7 +69,7 @@ impl CheckRun {
 
     /// Marks a check as running.
     pub fn begin(&mut self, now: Instant) {
-        self.in_flight = Some(now + self.check.timeout + LOST_AFTER);
+        self.in_flight = Some(now + self.check.total_timeout() + LOST_AFTER);
     }
 
     /// Skips a check that cannot run now.

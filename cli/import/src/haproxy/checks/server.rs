@@ -96,12 +96,15 @@ impl CheckContext<'_> {
         // `timeout check` applies only to the response.
         let inter = o.get("inter").and_then(as_duration).unwrap_or(INTER);
         let only_connects = self.parts.iter().all(|part| part.kind == "tcp");
-        let timeout = match self.timeout {
-            Some(_) if only_connects => self.connect_timeout.filter(|connect| *connect < inter),
-            response => response,
-        };
-        if let Some(timeout) = timeout {
-            check.set("timeout", timeout);
+        let connect = self.connect_timeout.unwrap_or(inter).min(inter);
+        match self.timeout {
+            Some(response) if !only_connects => {
+                check.set("connect_timeout", connect);
+                check.set("timeout", response);
+            }
+            Some(_) if connect < inter => check.set("timeout", connect),
+            // `inter` limits the whole check, which is also the agent's default.
+            _ => {}
         }
         if self.global.spread > 0 {
             check.set("spread", format!("{}%", self.global.spread));

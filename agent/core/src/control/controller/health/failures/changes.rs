@@ -68,7 +68,7 @@ impl FailureWatch {
                 && let Some(old) = placement::of(before, place.id)
                 && old.check() != Some(check)
             {
-                let round = check.inter.max(check.fastinter) + check.timeout;
+                let round = check.inter.max(check.fastinter) + check.total_timeout();
                 self.edited_until
                     .insert(place.id, now + round * check.fall.into());
             }

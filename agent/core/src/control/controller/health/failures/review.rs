@@ -61,7 +61,7 @@ impl FailureWatch {
                 && let Some(probe) = place.probe(ProbeOrigin::Owner)
             {
                 // One lost reply would otherwise become critical before the next check.
-                failure.probe_at = subject.now + check.fastinter + check.timeout;
+                failure.probe_at = subject.now + check.fastinter + check.total_timeout();
                 actions.push(Action::Probe {
                     server,
                     probe,
