@@ -10,6 +10,8 @@ use linux as platform;
 #[cfg(windows)]
 use windows as platform;
 
+#[cfg(target_os = "linux")]
+pub use linux::udp_port_owner;
 pub use platform::{
     boot_id, ephemeral_ports, hostname, kernel_release, listener_ids, port_owner, tcp_listeners,
 };

@@ -23,7 +23,7 @@ use ha_node_host::vip::VipManager;
 use ha_node_transport::threads::Handles;
 use ha_os::{boot_now, expiry_now};
 use ha_proxy::SessionFeeds;
-use ha_proxy::{Clock, ListenMode, Proxy, ProxyEvent, WatchedGate};
+use ha_proxy::{Clock, ListenMode, Proxy, ProxyError, ProxyEvent, WatchedGate};
 use ha_setup::preflight::ProbeObstacle;
 use ha_setup_bootstrap::identity::Identity;
 use ha_trust::store::TrustStore;
@@ -169,13 +169,23 @@ fn start_proxy(
         wall: expiry_now,
     };
     let binder = Arc::new(ProxyBinder(parts.binder()));
-    let proxy = Proxy::start(
+    let uses_proxy_port = matches!(listen_mode, ListenMode::Transparent { .. });
+    let started = Proxy::start(
         settings::proxy(config, listen_mode),
         parts.view(),
         gate,
         binder,
         clock,
         events,
-    )?;
-    Ok((Arc::new(proxy), received))
+    );
+    if let Err(ProxyError::Listen { address, source }) = &started
+        && uses_proxy_port
+        && source.kind() == std::io::ErrorKind::AddrInUse
+    {
+        let message = format!(
+            "cannot listen on {address}: another process uses it; set `proxy_port` in agent.toml to a free port, or stop that process (`ha-agent preflight` names it)"
+        );
+        return Err(message.into());
+    }
+    Ok((Arc::new(started?), received))
 }

@@ -1,6 +1,7 @@
 //! Preflight checks report problems and their remedies before anything is created.
 
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpListener, UdpSocket};
+use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use ha_tests::cluster::{AGENT_PORT, Agent, Cluster, Config, Plan, agent_program}
 use ha_tests::netns::{Machine, Topology};
 use ha_tests::process::Finished;
 use ha_tests::turn::Turn;
-use ha_tests::{require_root, wait};
+use ha_tests::{require_root, sys, wait};
 use serde_json::Value;
 
 const BOUND: Duration = Duration::from_secs(20);
@@ -139,6 +140,36 @@ fn a_ready_machine_passes() {
     let tables = bare.topology.node(1).run(&["nft", "list", "tables"], BOUND);
     assert!(tables.stdout.is_empty(), "{tables:?}");
     assert!(!Path::new(&bare.agent).with_file_name("data").exists());
+}
+
+#[test]
+#[ignore = "end-to-end test: use tests/run"]
+fn a_program_on_any_socket_of_the_proxy_port_is_named() {
+    require_root!();
+    let bare = Bare::new();
+    let node = bare.topology.node(1);
+    let init = bare.init();
+    assert_eq!(init.code, Some(0), "{init:?}");
+    for (taken, reported) in [
+        ("udp/0.0.0.0:15000", "udp/127.0.0.1:15000"),
+        ("udp/[::1]:15000", "udp/[::1]:15000"),
+        ("[::1]:15000", "[::1]:15000"),
+    ] {
+        let bound = sys::in_netns(node.namespace(), || match taken.strip_prefix("udp/") {
+            Some(at) => UdpSocket::bind(at).map(OwnedFd::from),
+            None => TcpListener::bind(taken).map(OwnedFd::from),
+        });
+        let _socket = bound.expect("the namespace").expect("a free port");
+        let findings = bare.preflight();
+        let (verdict, found) = findings.of_check("proxy port");
+        assert_eq!(verdict, "failed", "{found}");
+        let expected = format!("{reported} is in use by process ");
+        assert!(found.starts_with(&expected), "{found}");
+
+        let run = ha_agent(node, &["run", "--config", &bare.agent]);
+        let expected = format!("{reported}: another process uses it; set `proxy_port`");
+        assert!((run.text() + &run.stderr).contains(&expected), "{run:?}");
+    }
 }
 
 #[test]

@@ -45,7 +45,18 @@ pub fn ephemeral_ports() -> Option<u32> {
 ///
 /// It blocks on a user lookup.
 pub fn port_owner(at: SocketAddr) -> Option<String> {
-    let Listener { uid, inode, .. } = listeners().ok()?.into_iter().find(|listener| {
+    owner_among(listeners().ok()?, at)
+}
+
+/// Like [`port_owner`], for a UDP socket.
+pub fn udp_port_owner(at: SocketAddr) -> Option<String> {
+    let tables = ["/proc/net/udp", "/proc/net/udp6"].map(fs::read_to_string);
+    let lines = tables.iter().flatten().flat_map(|table| table.lines());
+    owner_among(lines.filter_map(|line| socket(line, None)), at)
+}
+
+fn owner_among(sockets: impl IntoIterator<Item = Listener>, at: SocketAddr) -> Option<String> {
+    let Listener { uid, inode, .. } = sockets.into_iter().find(|listener| {
         let address = listener.at.ip();
         listener.at.port() == at.port()
             && (address.is_unspecified() || address.to_canonical() == at.ip().to_canonical())
@@ -89,7 +100,7 @@ fn listeners() -> io::Result<Vec<Listener>> {
     for table in std::iter::once(fs::File::open("/proc/net/tcp")?).chain(v6) {
         // The kernel lists the listeners first. Small reads keep it from searching for further rows.
         for line in BufReader::with_capacity(256, table).lines().skip(1) {
-            match listener(&line?) {
+            match socket(&line?, Some(TCP_LISTEN)) {
                 Some(listener) => found.push(listener),
                 None => break,
             }
@@ -98,11 +109,12 @@ fn listeners() -> io::Result<Vec<Listener>> {
     Ok(found)
 }
 
-/// Parses a line of `/proc/net/tcp`. Returns `None` for a socket that does not listen.
-fn listener(line: &str) -> Option<Listener> {
+/// Parses a line of `/proc/net/tcp` or `udp`. Returns `None` if the socket lacks the `wanted` state.
+fn socket(line: &str, wanted: Option<&str>) -> Option<Listener> {
     let fields: Vec<&str> = line.split_whitespace().collect();
     let (address, port) = fields.get(1)?.split_once(':')?;
-    (*fields.get(3)? == TCP_LISTEN).then_some(Listener {
+    let state = *fields.get(3)?;
+    wanted.is_none_or(|w| w == state).then_some(Listener {
         at: SocketAddr::new(address_of(address)?, u16::from_str_radix(port, 16).ok()?),
         uid: fields.get(7)?.parse().ok()?,
         inode: fields.get(9)?.parse().ok()?,

@@ -6,10 +6,11 @@ use ha_config::AgentConfig;
 use ha_core::model::node_address;
 use ha_core::model::{ClusterConfig, LocalPorts, PortRange, VirtualIp};
 use ha_node_host::vip::{self, LIFETIME_FAILOVER_TIMEOUT_MIN};
+use ha_os::machine::udp_port_owner;
 use ha_vip_kernel::platform::preflight::{self, OpenPorts};
 use ha_vip_kernel::{FenceMode, NFT_MIN, Vip, VipError, VipSettings};
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
 use std::time::Duration;
 
 /// How long to wait for another machine to answer for a virtual IP.
@@ -126,15 +127,37 @@ pub(super) fn proxy_port(context: &PreflightContext) -> CheckOutcome {
         return CheckOutcome::skipped(NO_KERNEL_VIP);
     }
     let at = SocketAddr::from((Ipv4Addr::LOCALHOST, context.config.proxy_port));
+    let remedy = "set `proxy_port` in agent.toml to a free port, or stop the process that uses it. \
+                  If agent.toml does not exist yet, stop the process during setup, and set the key afterwards";
+    // A running agent would have this socket, so any other conflict is with another program.
+    let is_free = TcpListener::bind(at).is_ok();
+    if is_free {
+        return match other_proxy_conflict(at) {
+            Some(found) => CheckOutcome::failed(found, remedy),
+            None => CheckOutcome::ok(format!("{at} is free for TCP and UDP")),
+        };
+    }
     machine::port(context, at, |e| {
         let found = match e.kind() {
             io::ErrorKind::AddrInUse => machine::in_use(at),
             _ => format!("{at}: {e}"),
         };
-        let remedy =
-            "set `proxy_port` in agent.toml to a free port, or stop the process that uses it";
         CheckOutcome::failed(found, remedy)
     })
+}
+
+/// Besides TCP on `v4`, the proxy opens that port for UDP and on `::1`, whatever the frontends are.
+fn other_proxy_conflict(v4: SocketAddr) -> Option<String> {
+    let v6 = SocketAddr::from((Ipv6Addr::LOCALHOST, v4.port()));
+    // A machine without IPv6 returns another error, and the proxy runs there.
+    let is_in_use = |error: io::Error| error.kind() == io::ErrorKind::AddrInUse;
+    if TcpListener::bind(v6).is_err_and(is_in_use) {
+        return Some(machine::in_use(v6));
+    }
+    let is_taken = |at: &SocketAddr| UdpSocket::bind(at).is_err_and(is_in_use);
+    let at = [v4, v6].into_iter().find(is_taken)?;
+    let who = udp_port_owner(at).unwrap_or_else(|| "another process".to_owned());
+    Some(format!("udp/{at} is in use by {who}"))
 }
 
 pub(super) fn addresses(context: &PreflightContext) -> CheckOutcome {
