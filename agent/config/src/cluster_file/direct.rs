@@ -18,8 +18,12 @@ use toml::Spanned;
 const KEY: &str = "frontend.forward";
 /// Each takes 4096 elements of an nftables map on every node.
 const DIRECT_BACKENDS_MAX: usize = 256;
+/// With more, loading the rules stalled the nodes. See "Many direct backends" in
+/// `docs/dev/performance.md`.
+const DIRECT_BACKENDS_SUPPORTED: usize = 32;
 /// The VIP owner probes each every two seconds, and each change replicates the whole table.
 const DIRECT_SERVERS_MAX: usize = 1024;
+const FEWER_BACKENDS: &str = "use forward = \"proxy\", or let frontends share a backend";
 const NO_HEADER: &str =
     "direct mode does not change the data, and the servers see the client's address anyway";
 const NO_COUNT: &str = "the VIP owner forwards packets without counting or queueing connections";
@@ -88,8 +92,7 @@ pub(crate) fn check(
         users.entry(&f.backend).or_default().push(f);
         if known == DIRECT_BACKENDS_MAX && users.len() > known {
             let found = format!("\"direct\" for more than {DIRECT_BACKENDS_MAX} backends");
-            let remedy = "use forward = \"proxy\", or let frontends share a backend";
-            checker.problem(start(&raw.name), KEY, found, remedy);
+            checker.problem(start(&raw.name), KEY, found, FEWER_BACKENDS);
         }
     }
     let mut servers = 0;
@@ -115,6 +118,28 @@ pub(crate) fn check(
         notes.extend(used.notes());
     }
     notes
+}
+
+/// Warns at the first frontend that exceeds the supported number of direct backends.
+pub(super) fn warn_of_many_backends(checker: &mut Checker<'_>, frontends: &[RawFrontend]) {
+    let mut backends = BTreeSet::new();
+    let mut first_excess = None;
+    for frontend in frontends {
+        let forward = frontend.forward.as_ref();
+        if let Some(forward) = forward.filter(|f| f.get_ref() == ForwardMode::Direct.word()) {
+            backends.insert(frontend.backend.get_ref());
+            if backends.len() > DIRECT_BACKENDS_SUPPORTED {
+                first_excess.get_or_insert(start(forward));
+            }
+        }
+    }
+    if let Some(at) = first_excess {
+        let found = format!(
+            "\"direct\" for {} backends, but with more than {DIRECT_BACKENDS_SUPPORTED}, loading the kernel rules can interrupt all services or fail",
+            backends.len()
+        );
+        checker.problem(at, KEY, found, FEWER_BACKENDS);
+    }
 }
 
 fn check_frontend(

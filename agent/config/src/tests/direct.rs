@@ -198,3 +198,19 @@ fn direct_mode_has_lower_limits_than_the_proxy() {
         valid(&text.replacen("'direct'", "'proxy'", 1));
     }
 }
+
+#[test]
+fn more_direct_backends_than_supported_cause_one_warning() {
+    let warnings = |text: &str| crate::cluster_warnings("c", text, &crate::NodeNames::default());
+    for count in [33, 256] {
+        let found = warnings(&large(count, 1));
+        assert_eq!(found.len(), 1, "{found:?}");
+        let expected = format!("for {count} backends, but with more than 32");
+        assert!(found[0].contains(&expected), "{found:?}");
+    }
+    let proxied = large(33, 1).replacen("'direct'", "'proxy'", 1);
+    let shared = large(33, 1).replace("backend = 'b33'", "backend = 'b1'");
+    for text in [large(32, 1), proxied, shared] {
+        assert_eq!(warnings(&text), [""; 0]);
+    }
+}
