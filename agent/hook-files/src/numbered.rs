@@ -84,14 +84,17 @@ impl NumberedEditor {
         let mut next = highest.max(FIRST);
         for (node, id) in wanted.iter().enumerate() {
             let existing = self.numbers(lines);
-            let number = existing
+            // A file can list a node twice, and both entries must follow it.
+            let own = existing
                 .iter()
-                .find(|(_, positions)| self.id(lines, positions).as_ref() == Some(id));
-            if let Some((number, positions)) = number {
-                self.correct(lines, *number, positions, &columns, node);
-                continue;
+                .filter(|(_, positions)| self.id(lines, positions).as_ref() == Some(id));
+            let own: Vec<u32> = own.map(|(number, _)| *number).collect();
+            for number in &own {
+                // A correction can insert lines, which shifts the positions.
+                let positions = self.numbers(lines).remove(number).unwrap_or_default();
+                self.correct(lines, *number, &positions, &columns, node);
             }
-            if self.is_a_value(lines, id) {
+            if !own.is_empty() || self.is_a_value(lines, id) {
                 continue;
             }
             let last = existing.values().flat_map(BTreeMap::values).flatten().max();
@@ -198,8 +201,7 @@ impl NumberedEditor {
                         .entry(self.syntax)
                         .map(|e| self.canonical(column, e.value));
                     let wanted = self.canonical(column, value.as_bytes());
-                    let is_move = now.as_deref().is_some_and(is_network_address)
-                        && is_network_address(&wanted);
+                    let is_move = now.as_ref().is_some_and(|now| is_move(now, &wanted));
                     if now != Some(wanted) && (number >= FIRST || is_move) {
                         line.set_value(self.syntax, value.as_bytes());
                     }
@@ -216,9 +218,10 @@ impl NumberedEditor {
     }
 }
 
-/// Whether a value is an IP address that a move of its node outdates, unlike a name or loopback.
-fn is_network_address(value: &[u8]) -> bool {
-    String::from_utf8_lossy(value)
-        .parse::<IpAddr>()
-        .is_ok_and(|address| !address.is_loopback())
+/// Whether a move of the node explains the difference. It outdates no name and no loopback address.
+fn is_move(old: &[u8], new: &[u8]) -> bool {
+    let address = |value: &[u8]| String::from_utf8_lossy(value).parse::<IpAddr>().ok();
+    address(old)
+        .zip(address(new))
+        .is_some_and(|(old, new)| !old.is_loopback() && old.is_ipv4() == new.is_ipv4())
 }

@@ -52,6 +52,12 @@ fn guids_are_compared_without_case() {
 fn guids_are_compared_without_braces() {
     let braced = "serverGUID={4D36E972-AB}\n";
     assert_eq!(edited(&spoc(), braced.as_bytes()).unwrap(), braced);
+    let twice =
+        format!("{braced}serverGUID2=4d36e972-ab\nserverPORT2=6010\nserverIP2=192.0.2.99\n");
+    assert_eq!(
+        edited(&spoc(), twice.as_bytes()).unwrap(),
+        twice.replace(".99", ".11")
+    );
     let nodes = [node("m1", "10.0.20.10", "{AAAA}")];
     assert_eq!(
         spoc()
@@ -68,6 +74,7 @@ fn the_installers_entry_changes_only_with_the_nodes_ip_address() {
     for (before, after) in [
         ("mgmt1.example.org", "mgmt1.example.org"),
         ("127.0.0.1", "127.0.0.1"),
+        ("fd00::1", "fd00::1"),
         ("192.0.2.99", "192.0.2.11"),
     ] {
         assert_eq!(
