@@ -101,7 +101,7 @@ pub(crate) struct RawCluster {
     #[serde(default)]
     frontend: BoundedList<RawFrontend, FRONTENDS_MAX>,
     /// Up to 1024 pools, with 4096 servers (each `backup_server` counts) and 256 DNS names in
-    /// total. Direct mode allows 256 pools with 1024 servers.
+    /// total. Direct mode allows 1024 servers and 256 pools, and warns above 32 pools.
     #[serde(default)]
     backend: BoundedList<RawBackend, BACKENDS_MAX>,
     /// Up to 256 groups of backends, with 1024 members in total.
@@ -275,6 +275,13 @@ pub fn parse_cluster(file: &str, text: &str) -> Result<ClusterFile, Problems> {
     }))
 }
 
+/// Warns if a valid file has more direct backends than are supported.
+pub(crate) fn warn_of_direct_size(checker: &mut Checker<'_>, text: &str) {
+    if let Ok(raw) = toml::from_str::<RawCluster>(text) {
+        direct::warn_of_many_backends(checker, &raw.frontend);
+    }
+}
+
 /// The names that frontends and groups may refer to.
 pub(crate) struct KnownNames<'a> {
     virtual_ips: BTreeSet<&'a str>,
@@ -327,6 +334,18 @@ fn check_storable(checker: &mut Checker<'_>, config: &ClusterConfig) {
         let (at, key) = leaf.map_or((0, invalid.field), |leaf| (leaf.span.start, leaf.key));
         let remedy = "a backslash needs single quotes around the value";
         checker.problem(at, &key, format!("a text that {}", invalid.why), remedy);
+    }
+}
+
+/// Returns how many `[[key]]` tables a file can have, for the tables that describe services.
+pub fn tables_max(key: &str) -> Option<usize> {
+    match key {
+        "virtual_ip" => Some(VIRTUAL_IPS_MAX),
+        "frontend" => Some(FRONTENDS_MAX),
+        "backend" => Some(BACKENDS_MAX),
+        "backend.server" => Some(SERVERS_MAX),
+        "group" => Some(GROUPS_MAX),
+        _ => None,
     }
 }
 

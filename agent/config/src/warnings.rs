@@ -2,12 +2,14 @@
 
 use crate::address_faults::MISTYPED;
 use crate::agent_file::{AgentConfig, RawAgent};
-use crate::cluster_file::RawCluster;
+use crate::cluster_file::{RawCluster, warn_of_direct_size};
 use crate::document::{Leaf, leaves};
+use crate::garbled;
 use crate::mistakes::{BACKSLASH_REMEDY, has_escaped_path};
 use crate::problems::Checker;
 use crate::units::NOT_A_DURATION;
 use ha_core::base::network::{StrayNetmask, is_mistyped_address};
+use ha_core::model::ForwardMode;
 use ha_core::state::Facts;
 use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};
@@ -74,6 +76,10 @@ fn warnings<Raw: DeserializeOwned>(file: &str, text: &str, known: &NodeNames<'_>
     warn_of_misread_strings(&mut checker, &leaves);
     warn_of_other_case(&mut checker, &leaves, LABEL_KEYS, &known.labels);
     warn_of_other_case(&mut checker, &leaves, NODE_KEYS, &known.nodes);
+    // Most files do not use direct mode, and need not be parsed again.
+    if leaves.iter().any(|l| l.value == ForwardMode::Direct.word()) {
+        warn_of_direct_size(&mut checker, text);
+    }
     let found = checker.finish(Some(())).err().unwrap_or_default();
     found.0.iter().map(ToString::to_string).collect()
 }
@@ -128,6 +134,11 @@ fn warn_of_misread_strings(checker: &mut Checker<'_>, leaves: &[Leaf]) {
         {
             let found = format!("the netmask {value} as a separate entry");
             checker.problem(span.start, key, found, stray.remedy());
+        }
+        if let Some((found, meant)) = garbled::find(written) {
+            let found = format!("\"{found}\", which is probably a garbled \"{meant}\"");
+            let remedy = "correct the text; in PowerShell, save a configuration with --output-file instead of `>`";
+            checker.problem(span.start, key, found, remedy);
         }
         // PEM allows either line ending.
         if key != "ca" && written.contains("\r\n") && value.contains("\r\n") {

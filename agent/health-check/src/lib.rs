@@ -133,7 +133,7 @@ pub fn service_command(service: &str, verb: &str) -> Result<Vec<String>, Service
     platform::service_command(service, verb)
 }
 
-/// Probes one server. It finishes soon after [`Probe::within`], whatever the server does.
+/// Probes one server. It finishes soon after [`Probe::total_timeout`], whatever the server does.
 pub fn probe(
     probe: Probe,
     context: Arc<CheckContext>,

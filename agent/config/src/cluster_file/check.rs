@@ -177,6 +177,7 @@ pub struct RawCheck {
     pub timeout: Option<Spanned<ConfigDuration>>,
     /// Separate timeout for the TCP connection and its TLS handshake. If it is set, `timeout`
     /// starts once the check is connected, like HAProxy's `timeout check`.
+    /// `tcp` and `tls` then use only this timeout. Kinds without a TCP connection ignore it.
     pub connect_timeout: Option<Spanned<ConfigDuration>>,
     /// Consecutive passes that mark the server up, 1 to 1000. Default: `2`.
     #[serde(alias = "pass_detect_count", alias = "passdetect_count")]

@@ -90,7 +90,7 @@ impl<'a> Health<'a> {
         let (test, notes) = Test::of(server);
         notes.iter().for_each(|note| differs("check", note));
         let connect = backend.connect_timeout.min(check.inter);
-        if check.connect_timeout.is_some_and(|own| own != connect) {
+        if needs_timeout_line(check) && check.connect_timeout.unwrap_or(check.timeout) != connect {
             let limit = format_duration(connect);
             differs(
                 "check",
@@ -277,9 +277,14 @@ impl<'a> Health<'a> {
     }
 }
 
+/// Without `timeout check`, HAProxy limits the whole check to `inter`.
+fn needs_timeout_line(check: &Check) -> bool {
+    check.timeout != check.inter || check.connect_timeout.is_some()
+}
+
 fn timed_rules(method: &Method, check: &Check) -> Lines {
     let mut rules = method.rules.clone();
-    if check.timeout != check.inter || check.connect_timeout.is_some() {
+    if needs_timeout_line(check) {
         timeout(&mut rules, "check", check.timeout);
     }
     rules

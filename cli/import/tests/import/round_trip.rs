@@ -157,7 +157,7 @@ fn export_understands_aliases_and_compound_durations() {
 fn the_timeouts_of_a_check_survive_the_round_trip() {
     let base = with_key_names("bindings_max", "promise", "journal", "keep");
     for (keys, differs) in [
-        ("timeout = '9s'", false),
+        ("timeout = '9s'", true),
         ("connect_timeout = '5s'", false),
         ("connect_timeout = '1s', timeout = '9s'", true),
     ] {
