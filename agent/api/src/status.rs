@@ -10,6 +10,7 @@ mod passive;
 mod planned_move;
 mod problems;
 pub(crate) mod spreads;
+mod starts;
 mod symptoms;
 pub mod warnings;
 
@@ -147,8 +148,7 @@ impl StatusService {
         let frontends = facts.config.frontends.iter();
         let total = frontends.filter_map(|f| Some(counters.frontends.get(&f.name)?.total));
         conditions.extend(self.notifications.conditions());
-        let mut advisories = cluster_advisories(facts, &snapshot, wall);
-        advisories.extend(counter_warnings(&counters, &self.counters.recent_faults()));
+        let mut advisories = counter_warnings(&counters, &self.counters.recent_faults());
         advisories.extend(incident_warnings(facts, &snapshot));
         advisories.extend(application::advisory(facts, &snapshot));
         if leads {
@@ -158,7 +158,9 @@ impl StatusService {
         advisories.extend(heavy_client_warnings(&heaviest, &counters));
         let confirmation = self.cx.consensus.history().confirmation();
         advisories.extend(confirmation.describe(&self.cx.member.name));
-        let mut advisories = Vec::from_iter(advisories.into_iter().map(Symptom::advisory));
+        let undated = advisories.into_iter().map(Symptom::advisory);
+        let mut advisories = cluster_advisories(facts, &snapshot, wall);
+        advisories.extend(undated);
         advisories.extend(explained_advisories(facts, &snapshot, wall));
         let is_current = leads && !snapshot.quorum_lost;
         let watch = &self.condition_watch;

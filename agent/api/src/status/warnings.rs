@@ -1,9 +1,11 @@
 //! The advisories in `ha-cli status`: warnings that send no alert.
 
+use super::starts;
 use crate::context::quorum::{ControllerStatus, majority_needed};
 use crate::counters::recent::{Fault, RecentFaults};
 use ha_core::base::network::StrayNetmask;
 use ha_core::base::time::Timestamp;
+use ha_core::control::conditions::ConditionKind::Advisory;
 use ha_core::control::conditions::no_redundancy;
 use ha_core::control::problem::{ProblemKind, Symptom};
 use ha_core::routing::proxy_stats::ProxyCounters;
@@ -24,8 +26,8 @@ const SLOW_COMMIT_BURSTS: usize = 3;
 const FEW: u64 = 50;
 /// The event kind of an IP address conflict.
 pub const CONFLICT_EVENT: &str = "claim";
-/// How long a conflict stays among the warnings, in milliseconds.
-const WARNED_FOR_MS: u64 = 10 * 60 * 1000;
+/// How long a conflict stays among the warnings.
+const CONFLICT_FOR: Duration = Duration::from_secs(600);
 
 /// The advisories that have a card of their own.
 pub(super) fn explained_advisories(
@@ -42,44 +44,53 @@ pub(super) fn explained_advisories(
         Some(Symptom::warning(ProblemKind::NotJoined, &server, text))
     });
     let of_cluster = [
-        (ProblemKind::VipFlapping, flapping_warning(facts, now)),
-        (ProblemKind::Rejoin, recovery_warning(facts)),
-        (
-            ProblemKind::TimingChange,
-            crate::config::timing::progress(facts, snapshot),
-        ),
+        flapping_warning(facts, now),
+        recovery_warning(facts),
+        timing_warning(facts, snapshot),
     ];
-    let of_cluster = of_cluster
-        .into_iter()
-        .filter_map(|(kind, text)| Some(Symptom::warning(kind, "", text?)));
-    unplaced.chain(of_cluster).collect()
+    unplaced.chain(of_cluster.into_iter().flatten()).collect()
+}
+
+fn dated(kind: impl Into<ProblemKind>, since: Option<Timestamp>, text: String) -> Symptom {
+    Symptom {
+        since,
+        ..Symptom::warning(kind.into(), "", text)
+    }
 }
 
 pub(crate) fn cluster_advisories(
     facts: &Facts,
     snapshot: &ControllerStatus,
     now: Timestamp,
-) -> Vec<String> {
+) -> Vec<Symptom> {
     let voters: BTreeSet<_> = snapshot.raft.voters.iter().flatten().collect();
     let no_leader = || format!("no leader: {}", majority_needed(voters.len()));
-    let mut found = conflict_warnings(facts, now);
+    let mut found = Vec::from_iter(conflict_warning(facts, now));
     found.extend(schedule_warnings(facts));
-    found.extend(snapshot.raft.leader.is_none().then(no_leader));
+    found.extend(
+        snapshot
+            .raft
+            .leader
+            .is_none()
+            .then(no_leader)
+            .map(Symptom::advisory),
+    );
     if let Some(place) = snapshot
         .starved_server
         .and_then(|id| placement::of(facts, id))
     {
-        found.push(format!(
+        found.push(Symptom::advisory(format!(
             "{} has no source port, buffer or descriptor left to check {}, whose state may be wrong: find the program that holds the sockets",
             facts.node_name(snapshot.me),
             place.name()
-        ));
+        )));
     }
     found.extend(dns_warnings(facts));
-    found.extend(ha_config::unusable_addresses(facts.written()));
+    let mut mistakes = Vec::from_iter(ha_config::unusable_addresses(facts.written()));
     let web = facts.trust.enabled_web_ui();
     let stray = web.and_then(|web| StrayNetmask::find(&web.allow));
-    found.extend(stray.map(|why| format!("in the allowed networks of the web UI, {why}")));
+    mistakes.extend(stray.map(|why| format!("in the allowed networks of the web UI, {why}")));
+    found.extend(mistakes.into_iter().map(Symptom::advisory));
     found
 }
 
@@ -126,55 +137,65 @@ pub(crate) fn counter_warnings(counters: &ProxyCounters, recent: &RecentFaults) 
     found
 }
 
-fn flapping_warning(facts: &Facts, now: Timestamp) -> Option<String> {
+fn timing_warning(facts: &Facts, snapshot: &ControllerStatus) -> Option<Symptom> {
+    let text = crate::config::timing::progress(facts, snapshot)?;
+    let since = starts::of_timing_change(facts);
+    Some(dated(ProblemKind::TimingChange, since, text))
+}
+
+fn flapping_warning(facts: &Facts, now: Timestamp) -> Option<Symptom> {
     // Planned moves do not make this event urgent.
     let alarms = rated(facts).filter(|r| r.is_urgent).map(|r| r.event);
     let alarms = alarms.filter(|e| matches!(e.what, EventKind::OwnerFlapping { .. }));
-    let at = alarms.last()?.at;
+    let alarms = Vec::from_iter(alarms.map(|e| e.at));
+    let at = *alarms.last()?;
     let times = facts.failovers.recent_moves(at);
     let times = times.filter(|_| now.saturating_since(at) < UNSTEADY_FOR)?;
-    Some(format!(
+    let text = format!(
         "the virtual IP moved {times} times within a minute, most recently at {at}: see `ha-cli failovers`"
-    ))
+    );
+    let since = starts::of_repeated(alarms.into_iter(), UNSTEADY_FOR);
+    Some(dated(ProblemKind::VipFlapping, since, text))
 }
 
 /// Warns of scheduled maintenance that is overdue.
-fn schedule_warnings(facts: &Facts) -> impl Iterator<Item = String> {
+fn schedule_warnings(facts: &Facts) -> impl Iterator<Item = Symptom> {
     let late = facts.planned.iter().filter(|p| !p.waits.is_empty());
     late.map(move |p| {
         let target = facts.target_names(&p.order.target);
-        format!(
+        let text = format!(
             "scheduled maintenance of {target} is delayed: {}",
             reword(&p.waits)
-        )
+        );
+        dated(Advisory, Some(p.next()), text)
     })
 }
 
 /// Warns of server names that do not resolve.
-fn dns_warnings(facts: &Facts) -> impl Iterator<Item = String> {
+fn dns_warnings(facts: &Facts) -> impl Iterator<Item = Symptom> {
     facts.dns.iter().filter_map(|(name, known)| {
         let (why, since) = (known.lost.as_ref()?, known.since);
         let meanwhile = match known.address {
             Some(address) => format!("using its last address, {address}"),
             None => "its servers get no traffic".to_owned(),
         };
-        Some(format!(
-            "{name} has not resolved since {since} ({why}): {meanwhile}"
-        ))
+        let text = format!("{name} has not resolved since {since} ({why}): {meanwhile}");
+        Some(dated(Advisory, Some(since), text))
     })
 }
 
 /// Warns of members that have not rejoined since a recovery.
-fn recovery_warning(facts: &Facts) -> Option<String> {
+fn recovery_warning(facts: &Facts) -> Option<Symptom> {
     let names: Vec<&str> = facts.awaited_members().into_keys().collect();
     let recovery = facts.recovery.as_ref().filter(|_| !names.is_empty())?;
-    Some(format!(
+    let text = format!(
         "generation {}: the cluster was recovered on {} at {}; run `ha-agent rejoin` on {}, or `ha-cli token create --replace NAME` for a new machine; run `ha-cli member remove NAME` only for a node that will not be replaced",
         recovery.generation,
         recovery.by,
         recovery.at,
         names.join(", ")
-    ))
+    );
+    Some(dated(ProblemKind::Rejoin, Some(recovery.at), text))
 }
 
 /// Warns that two nodes tolerate no failure. `leader` is then the only voter, unless the
@@ -206,15 +227,18 @@ pub(crate) fn heavy_client_warnings(
 }
 
 /// Warns of the latest IP address conflict, if it is recent.
-fn conflict_warnings(facts: &Facts, now: Timestamp) -> Vec<String> {
+fn conflict_warning(facts: &Facts, now: Timestamp) -> Option<Symptom> {
     let claims = facts.events.after(0).filter_map(|e| match &e.what {
         EventKind::Note { kind, text } if kind == CONFLICT_EVENT => Some((e.at, text)),
         _ => None,
     });
-    let last = claims.last();
-    let recent = last.filter(|(at, _)| now.0.saturating_sub(at.0) < WARNED_FOR_MS);
-    let words = recent.map(|(_, text)| format!("{text} (`ha-cli events --grep {CONFLICT_EVENT}`)"));
-    words.into_iter().collect()
+    let claims = Vec::from_iter(claims);
+    let (_, text) = claims
+        .last()
+        .filter(|(at, _)| now.saturating_since(*at) < CONFLICT_FOR)?;
+    let text = format!("{text} (`ha-cli events --grep {CONFLICT_EVENT}`)");
+    let since = starts::of_repeated(claims.iter().map(|(at, _)| *at), CONFLICT_FOR);
+    Some(dated(Advisory, since, text))
 }
 
 #[cfg(test)]

@@ -281,6 +281,7 @@ async fn a_recovery_needs_every_other_member_named_and_silent() {
         "The cluster was recovered without node-1 and node-2."
     );
     assert_eq!(rejoin.symptoms[0].kind, "advisory");
+    assert_ne!(rejoin.since_ms, 0);
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,7 +1,7 @@
 //! The problems of whole nodes: lost quorum, and a node that is missing.
 
 use super::{Grouping, highest, listed, paragraph, words};
-use crate::status::any_of;
+use crate::status::{any_of, starts};
 use ha_core::base::time::Timestamp;
 use ha_core::control::conditions::ConditionKind::{
     AdapterFault, Advisory, BackendDown, BackupFailed, DirectFailed, DiskFault, NodeDown,
@@ -121,6 +121,7 @@ impl Grouping<'_> {
             }
         }
         if let Some(first) = nodes.first() {
+            symptoms[0].since = starts::of_unjoined_node(self.facts, first);
             let names = listed(&nodes);
             let card = words(
                 format!("Some servers wait for {names} to join the cluster."),
