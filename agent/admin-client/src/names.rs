@@ -2,7 +2,7 @@
 //!
 //! A name is shown only if it leads back to its object. Otherwise the identifier stays.
 
-use ha_proto::control::{Spread, StatusReply};
+use ha_proto::control::{EventRecord, Spread, StatusReply};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Joins a backend and a machine. No identifier contains it.
@@ -38,6 +38,14 @@ pub fn server_title(backend: &str, machine: &str) -> String {
 
 pub fn is_server_title(text: &str) -> bool {
     text.contains(ON)
+}
+
+/// The event in display names, or its text if the agent sent no other wording.
+pub fn event_text(event: &EventRecord) -> &str {
+    let mut wordings = [&event.headline, &event.display_text].into_iter();
+    wordings
+        .find(|text| !text.is_empty())
+        .unwrap_or(&event.text)
 }
 
 impl Names {

@@ -70,7 +70,7 @@ pub(crate) fn events(
             let later = log.after(seq).filter(|e| e.at.0 >= r.since_ms);
             let described = later.map(|e| (e, describe_event(&facts, &e.what, Wording::Display)));
             let matching = described.filter(|(e, line)| {
-                line.contains(&r.grep) || matches_elsewhere(&facts, &names, e, &r.grep)
+                line.contains(&r.grep) || matches_elsewhere(&facts, e, &r.grep)
             });
             let mut found: Vec<_> = matching.map(|(e, line)| (e.clone(), line)).collect();
             if first && r.limit > 0 && found.len() > r.limit as usize {
@@ -91,7 +91,8 @@ pub(crate) fn events(
                     kind: e.what.kind().to_owned(),
                     text,
                     transition: transition(&e.what),
-                    headline: headline(&facts, &names, &e.what).unwrap_or_default(),
+                    headline: headline(&facts, &e.what).unwrap_or_default(),
+                    display_text: display_text(&names, &e.what).unwrap_or_default(),
                     severity: severities
                         .get(&e.seq)
                         .copied()
@@ -116,11 +117,11 @@ pub(crate) fn events(
 
 /// Searches an event's kind, label, actor, headline and audit wording, which earlier releases
 /// displayed.
-fn matches_elsewhere(facts: &Facts, names: &Names, event: &EventRecord, text: &str) -> bool {
+fn matches_elsewhere(facts: &Facts, event: &EventRecord, text: &str) -> bool {
     event.what.kind().contains(text)
         || label(event.what.kind()) == text
         || event.by.contains(text)
-        || headline(facts, names, &event.what).is_some_and(|line| line.contains(text))
+        || headline(facts, &event.what).is_some_and(|line| line.contains(text))
         || describe(facts, &event.what, Wording::Audit, diff::changes).contains(text)
 }
 
@@ -141,12 +142,10 @@ fn names(config: &ClusterConfig) -> Names {
 }
 
 /// The event in the words of the first page, if its text has others. The names are those of the
-/// current configuration.
-fn headline(facts: &Facts, names: &Names, what: &EventKind) -> Option<String> {
+/// current configuration. Scripts rely on what a search finds, so it leaves this text out.
+fn display_text(names: &Names, what: &EventKind) -> Option<String> {
     match what {
-        EventKind::ServerWentUp { .. } | EventKind::ServerWentDown { .. } => {
-            transition_headline(facts, what)
-        }
+        EventKind::ServerWentUp { .. } | EventKind::ServerWentDown { .. } => None,
         EventKind::OwnerChanged { .. } => Some(vip_moves::event(&what.to_string())),
         _ => {
             let text = what.to_string();
@@ -155,7 +154,8 @@ fn headline(facts: &Facts, names: &Names, what: &EventKind) -> Option<String> {
     }
 }
 
-fn transition_headline(facts: &Facts, what: &EventKind) -> Option<String> {
+/// A server's health transition in the words of the first page, by the current configuration.
+fn headline(facts: &Facts, what: &EventKind) -> Option<String> {
     let (server, failure) = match what {
         EventKind::ServerWentUp { server, .. } => (server, None),
         EventKind::ServerWentDown { server, why } => (server, Some(why)),

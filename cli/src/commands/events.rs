@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use ha_admin_client::names::event_text;
 use ha_core::base::text::printable;
 use ha_core::model::check::HealthReason;
 use ha_core::state::events::label::label;
@@ -137,10 +138,10 @@ fn show(out: &Output, event: &EventRecord) -> Result<(), Failure> {
     out.line(&format!("{when}  {kind:<19}  {text}{by}"))
 }
 
-/// The headline if there is one, with the cause of a failed check.
+/// The event in display names, with the cause of a failed check.
 fn in_plain_words(event: &EventRecord) -> String {
     if event.headline.is_empty() {
-        return event.text.clone();
+        return event_text(event).to_owned();
     }
     let failure = event
         .transition

@@ -252,6 +252,34 @@ async fn servers_on_a_node_that_has_not_joined_are_one_problem() {
         problem.next_step,
         "Add node-9 to the cluster, or remove the servers."
     );
+    let applied = cluster.consensus(1).facts().history[0].at;
+    assert_eq!(problem.since_ms, applied.0);
+    assert_eq!(problem.symptoms[0].since_ms, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_health_transition_has_a_headline_for_the_search() {
+    let cluster = TestCluster::start(3, &format!("{SITE}display_name = \"Phoenix\"")).await;
+    let drain = pb::SetStateRequest {
+        target: "app/b".into(),
+        state: "drain".into(),
+        yes: true,
+        ..Default::default()
+    };
+    cluster.admin(1).set_state(drain).await.unwrap();
+    for (grep, finds_drain) in [("app/b", true), ("Phoenix on node-2", false)] {
+        let search = pb::EventsRequest {
+            grep: grep.into(),
+            ..Default::default()
+        };
+        let mut found = cluster.admin(1).events(search).await.unwrap().into_inner();
+        let mut shown = String::new();
+        while let Some(event) = found.message().await.unwrap() {
+            assert_eq!(event.headline.is_empty(), event.transition.is_none());
+            shown += &event.display_text;
+        }
+        assert_eq!(shown.contains("Phoenix on node-2"), finds_drain, "{shown}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

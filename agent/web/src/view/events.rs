@@ -5,7 +5,7 @@ use super::states::{State, Tone};
 use super::{Frame, age, page, time};
 use crate::form::{Form, encoded};
 use ha_admin_client::csv::BYTE_ORDER_MARK;
-use ha_admin_client::names::event_text;
+use ha_admin_client::names::{event_text, is_server_title};
 use ha_core::base::text::printable;
 use ha_core::base::units::utc;
 use ha_core::model::Severity;
@@ -108,6 +108,9 @@ pub fn events(
             @if let Some(range) = &incident { p.quiet {
                 "The list covers " (time(range.start)) " to " (time(range.end)) "."
                 @if found.is_empty() { " The cluster keeps only its latest " (EVENTS_MAX) " events." }
+            } }
+            @if is_server_title(grep) { p.quiet {
+                "This name finds only the server's health changes. For its other events, search for the identifier under Technical details."
             } }
             (list(shown, now_ms))
             @if found.len() > shown.len() { p.quiet { "Older events are not shown. Narrow the search, or export all " (found.len()) "." } }
