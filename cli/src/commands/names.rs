@@ -14,7 +14,7 @@ use crate::exit::{Exit, Failure};
 /// What an argument names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
-    /// A server, or anything else that has no display name, such as a node.
+    /// A server, `NODE/BACKEND`, or anything else that has no display name, such as a node.
     Server,
     Service,
     /// A backend, which `/SERVER` or `/*` may follow, or a server.
@@ -33,18 +33,22 @@ pub(super) async fn prepare(ctx: &mut Context, command: &mut Command) -> Result<
             | Command::Explain(_)
             | Command::Rebalance(_)
     );
+    let is_session_list = matches!(command, Command::Sessions { .. });
     let argument = argument(command);
     let shows_names = ctx.is_for_person() && (lists_servers || argument.is_some());
     let argument = argument.filter(|(kind, text)| match kind {
-        Kind::Server => is_server_title(text),
+        Kind::Server => is_server_title(text) || text.contains('/'),
         _ => !text.is_empty(),
     });
     if !shows_names && argument.is_none() {
         return Ok(());
     }
+    let needs_leader = matches!(argument, Some((Kind::Server, _))) && !is_session_list;
     let status = match ctx.cluster.status().await {
         Ok(status) => status,
         Err(failure) if failure.exit == Exit::Unreachable => return Err(failure),
+        // The lookup has used up the timeout, and the command would wait as long again.
+        Err(failure) if failure.exit == Exit::NoMajority && needs_leader => return Err(failure),
         Err(failure)
             if argument
                 .as_ref()
@@ -105,7 +109,7 @@ fn argument(command: &mut Command) -> Option<(Kind, &mut String)> {
 
 fn resolve(status: &StatusReply, names: &Names, kind: Kind, text: &str) -> Result<String, Failure> {
     match kind {
-        Kind::Server => server(names, text),
+        Kind::Server => target(status, names, text),
         Kind::Service => identifier(&names.services, text),
         Kind::VirtualIp => identifier(&names.virtual_ips, text),
         Kind::ServiceOrVirtualIp => identifier(&reported_services(status), text),
@@ -141,6 +145,28 @@ fn reported_services(status: &StatusReply) -> Catalogue {
         }
     }
     all
+}
+
+/// `BACKEND/SERVER` wins over `NODE/BACKEND`, as it does in the agent.
+fn target(status: &StatusReply, names: &Names, text: &str) -> Result<String, Failure> {
+    let has_server = |backend: &str, name: &str| {
+        let mut servers = status.servers.iter();
+        servers.any(|s| s.backend == backend && s.server == name)
+    };
+    // A display name can contain a slash, but the name of a node or a server cannot.
+    if let Some((node, name)) = text.split_once('/')
+        && !has_server(node, name)
+        && status.servers.iter().any(|s| s.node == node)
+    {
+        return Ok(format!("{node}/{}", identifier(&names.backends, name)?));
+    }
+    if let Some((name, member)) = text.rsplit_once('/') {
+        let backend = identifier(&names.backends, name)?;
+        if has_server(&backend, member) {
+            return Ok(format!("{backend}/{member}"));
+        }
+    }
+    server(names, text)
 }
 
 fn server(names: &Names, text: &str) -> Result<String, Failure> {

@@ -63,7 +63,7 @@ fn a_drain_of_a_receive_only_server_needs_a_deadline() {
         at_ms: 0,
     }];
     let mock = mock(status.clone());
-    mock.state().next_statuses = vec![status.clone(), status, ended];
+    mock.state().next_statuses = vec![status.clone(), status.clone(), status, ended];
     let ran = mock.run(&["drain", "app/alpha", "--wait", "--deadline", "1m"]);
     ran.assert_failure(3, &["may have interrupted", "app/alpha"]);
 }

@@ -75,3 +75,19 @@ fn a_command_accepts_a_name_unless_it_is_ambiguous() {
         .assert_failure(7, &["unknown server"]);
     assert_eq!(mock.count("SetState"), 0);
 }
+
+#[test]
+fn a_target_with_a_slash_accepts_the_name_of_its_backend() {
+    let mock = site();
+    for name in ["Phoenix", "Scan/Print on Demand"] {
+        mock.state().status.display_names[0].text = name.into();
+        for (typed, meant) in [
+            (format!("node-2/{name}"), "node-2/app"),
+            (format!("{name}/beta"), "app/beta"),
+            (format!("{name} on node-2"), "app/beta"),
+            ("node-2/app".to_owned(), "node-2/app"),
+        ] {
+            assert_eq!(mock.json(&["drain", &typed]).1["target"], meant, "{typed}");
+        }
+    }
+}

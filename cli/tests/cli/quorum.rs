@@ -29,9 +29,12 @@ fn requests_are_retried_during_an_election() {
         });
         let ran = mock.run(words);
         ran.assert_code(0);
-        // These commands also fetch the status.
-        let fetches_status = ["drain", "move-leader"].contains(&words[0]);
-        let asked = if fetches_status { 4 } else { 3 };
+        // These commands also fetch the status, and `drain` first looks up the names in its target.
+        let asked = match words[0] {
+            "drain" => 5,
+            "move-leader" => 4,
+            _ => 3,
+        };
         assert_eq!(mock.state().requests.len(), asked, "{words:?}");
     }
     let mock = Mock::with(|state| state.no_leader = u32::MAX);

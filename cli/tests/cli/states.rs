@@ -121,7 +121,7 @@ fn override_and_weight_requests_match_the_arguments() {
 
 #[test]
 fn a_drain_is_followed_to_its_end() {
-    // The first status is fetched before the request.
+    // The first of these statuses is fetched before the request.
     let mock = draining(vec![
         with_alpha("ready", 3),
         with_alpha("drain", 3),
@@ -178,7 +178,7 @@ fn ctrl_c_while_waiting_is_5() {
         .args(["drain", "app/alpha", "--wait"])
         .spawn()
         .unwrap();
-    while mock.state().requests.len() < 3 {
+    while mock.state().requests.len() < 4 {
         std::thread::yield_now();
     }
     signal(&child, libc::SIGINT);
@@ -271,7 +271,8 @@ fn drain_with_then_waits_for_the_final_state() {
         "--wait",
     ]);
     ran.assert_success(&["no sessions were interrupted"]);
-    let polls = mock.state().requests.len() - 1;
+    // The lookup of the names and the request itself are not polls.
+    let polls = mock.state().requests.len() - 2;
     assert_eq!(polls, 4, "it waits for the Raft log");
     assert!(
         !ran.err.contains("0 sessions left, deadline"),
@@ -308,7 +309,9 @@ fn ended(end: &str, mut status: StatusReply) -> StatusReply {
     status
 }
 
-fn draining(next_statuses: Vec<StatusReply>) -> Mock {
+fn draining(mut next_statuses: Vec<StatusReply>) -> Mock {
+    // The command first looks up the names in its target.
+    next_statuses.insert(0, sample_status());
     let set_state = SetStateReply {
         servers: vec!["app/alpha".into()],
         began_ms: 17,
