@@ -4,8 +4,10 @@ use crate::names::Names;
 use ha_core::base::units::span;
 use ha_core::control::availability::port_of_subject;
 use ha_core::control::conditions::ConditionKind;
-use ha_proto::control::{FrontendStatus, NodeStatus, ServerStatus, StatusReply};
+use ha_core::model::check::{CheckStatus, HealthReason};
+use ha_proto::control::{ApplicationStatus, FrontendStatus, NodeStatus, ServerStatus, StatusReply};
 use ha_proto::{AdminMode, Machine, NodeState, ServerDetail, ServerMode, ServerState};
+use std::collections::BTreeMap;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tone {
@@ -41,6 +43,16 @@ pub fn backends<'a>(status: &'a StatusReply, frontend: &'a FrontendStatus) -> Ve
         Some(group) => group.members.iter().map(|m| m.backend.as_str()).collect(),
         None => vec![&frontend.backend],
     }
+}
+
+/// The servers of each backend that has any. A loop over the services would otherwise scan all
+/// servers for each one.
+pub fn servers_by_backend(status: &StatusReply) -> BTreeMap<&str, Vec<&ServerStatus>> {
+    let mut servers: BTreeMap<&str, Vec<&ServerStatus>> = BTreeMap::new();
+    for server in &status.servers {
+        servers.entry(&server.backend).or_default().push(server);
+    }
+    servers
 }
 
 pub fn has_condition(status: &StatusReply, kind: &str) -> bool {
@@ -149,8 +161,20 @@ pub fn last_known(status: &StatusReply, server: &ServerStatus) -> (Label, String
             Label(Tone::Planned, "Passive"),
             "another server is active".to_owned(),
         ),
+        false if is_unconfirmed(server) => (Label(Tone::Good, "Up"), "is being checked".to_owned()),
         false => translate(&server.status),
     }
+}
+
+/// A new or returning server starts as `UP 1/3`, although its latest check has not failed.
+fn is_unconfirmed(server: &ServerStatus) -> bool {
+    use CheckStatus::{L4Ok, L6Ok, L7Ok, ProcOk};
+    let state = server.state();
+    let passes = [L4Ok, L6Ok, L7Ok, ProcOk].map(CheckStatus::word);
+    let has_passed = passes.iter().any(|code| server.check.starts_with(code));
+    state.mode == ServerMode::Up
+        && state.is_changing()
+        && (has_passed || server.awaits_first_check())
 }
 
 pub fn of_server(status: &StatusReply, server: &ServerStatus) -> Label {
@@ -167,6 +191,16 @@ pub fn countdown(server: &ServerStatus) -> Option<String> {
     is_running.then(|| format!("{} left", span(server.warmup_left_ms)))
 }
 
+/// The detail of an application without the check code at its end, such as `(L4CON)`.
+pub fn application_note(application: &ApplicationStatus) -> &str {
+    let detail = application.detail.as_str();
+    let is_check_code = |code: &str| !HealthReason::from(code).summary().is_empty();
+    match detail.strip_suffix(')').and_then(|d| d.rsplit_once(" (")) {
+        Some((words, code)) if is_check_code(code) => words,
+        _ => detail,
+    }
+}
+
 /// The progress of a patch: `node-1 is waiting for Phoenix on node-1 (warming up)`.
 pub fn of_machine(status: &StatusReply, machine: &Machine<'_>) -> String {
     let sentence = machine.describe_with(|server| of_awaited(status, server));
@@ -175,8 +209,7 @@ pub fn of_machine(status: &StatusReply, machine: &Machine<'_>) -> String {
 
 /// The state of a server that a command waits for, as a part of a sentence.
 pub fn of_awaited(status: &StatusReply, server: &ServerStatus) -> String {
-    // A returning server starts as `UP 1/3`, without having failed a check.
-    if server.is_up() && server.state().is_changing() {
+    if is_unconfirmed(server) {
         return "being checked".to_owned();
     }
     of_server(status, server).1.to_lowercase()

@@ -44,7 +44,7 @@ pub(super) fn render(
     );
     for mut table in [
         nodes,
-        applications(status, now_ms),
+        applications(status, now_ms, wide),
         servers(status, now_ms, wide),
         groups(status, wide),
         frontends(status, wide),
@@ -285,7 +285,7 @@ fn session_counts(status: &StatusReply) -> String {
 }
 
 /// The servers of a failover-only cluster.
-fn applications(status: &StatusReply, now_ms: u64) -> Table {
+fn applications(status: &StatusReply, now_ms: u64, wide: bool) -> Table {
     let mut table = Table::new(&["SERVER", "STATUS", "NOTE"]);
     for (node, application) in status.applications() {
         let tint = match application.known_state() {
@@ -294,7 +294,11 @@ fn applications(status: &StatusReply, now_ms: u64) -> Table {
             Some(ApplicationState::Unknown | ApplicationState::Pending) => Tint::Quiet,
             _ => Tint::Held,
         };
-        let mut note = application.detail.clone();
+        let mut note = if wide {
+            application.detail.clone()
+        } else {
+            states::application_note(application).to_owned()
+        };
         if application.serves && application.deadline_ms > now_ms {
             note += &format!(", deadline in {}", span(application.deadline_ms - now_ms));
         }
@@ -428,6 +432,7 @@ fn cause_of_state(server: &ServerStatus) -> Option<String> {
         ServerDetail::Agent => Some("set by its agent check".to_owned()),
         ServerDetail::Via(tracked) => Some(format!("follows {tracked}")),
         ServerDetail::NotJoined => Some("its node has not joined".to_owned()),
+        ServerDetail::Warmup if !state.is_down() => Some("already has clients".to_owned()),
         ServerDetail::Warmup => states::countdown(server),
         _ if state.fails_its_checks() && !server.is_passive() => {
             // An older leader reports only the code.

@@ -117,7 +117,11 @@ fn period(
     now: Timestamp,
 ) -> pb::OutagePeriod {
     let (cause, text) = match period.state {
-        Some(ServiceState::Failover) => ("failover", "The virtual IP was moving to another node."),
+        // The previous owner can take the VIP again, for example after a pause.
+        Some(ServiceState::Failover) => (
+            "failover",
+            "The virtual IP was down until a node acquired it again.",
+        ),
         Some(ServiceState::QuorumLost) => (
             "quorum-lost",
             "The cluster had no quorum, because too few nodes were running and connected.",

@@ -83,6 +83,15 @@ async fn the_status_names_the_nodes_that_a_change_waits_for() {
         text.contains("restart ha-agent on node-1, node-2"),
         "{text}"
     );
+    let status = cluster.status(1).await;
+    let card = status
+        .problems
+        .iter()
+        .find(|p| p.kind == "timing-change")
+        .unwrap();
+    let owner_last = format!("{}, one node at a time", status.holder);
+    assert!(card.next_step.contains(&owner_last), "{card:?}");
+    assert_ne!(card.since_ms, 0);
     assert_refused(&cluster, "on_quorum_loss = 'serve'", "incomplete").await;
     for node in [3, 2, 1] {
         cluster.kill(node).await;
@@ -100,6 +109,10 @@ async fn the_status_warns_until_a_planned_change_has_ended() {
         assert_eq!(change(&cluster, &keys).await.problems, []);
         let text = remains(&cluster).await.unwrap();
         assert!(text.contains("suspended"), "{text}");
+        let planned = cluster.consensus(1).facts().history[1].at;
+        let problems = cluster.status(1).await.problems;
+        let card = problems.iter().find(|p| p.kind == "timing-change");
+        assert_eq!(card.unwrap().since_ms, planned.0);
     }
     let serve = "on_quorum_loss = 'serve'";
     assert_refused(&cluster, &format!("{plan}, {serve}"), "a planned timing").await;

@@ -52,7 +52,9 @@ pub(super) fn form(draft: &Draft) -> EditForm {
             .keys(&["cluster.failover_timeout", "cluster.promise", "cluster.planned_failover_timeout"]),
     ];
     let mut form = EditForm::new("Change the timing".to_owned(), fields);
-    if needs_plan(draft) {
+    if draft.config.planned_timing.is_some() {
+        form.notes.push("A timing change is already under way, and this form replaces its planned timing. To continue that change instead, open Settings > Timing.".to_owned());
+    } else if needs_plan(draft) {
         form.notes.push("The timing cannot change while a node may serve without quorum. This change therefore begins by setting the quorum policy to \"Stop serving\". A page then guides you through the other steps, and the last one sets the policy back.".to_owned());
     }
     form

@@ -1,7 +1,8 @@
 //! The servers of a failover-only cluster: one is active, and the others stand by.
 
-use super::prose;
+use super::message::with_original;
 use super::states::{State, Tone};
+use ha_admin_client::states::application_note;
 use ha_proto::ApplicationState;
 use ha_proto::control::ApplicationStatus;
 use maud::{Markup, html};
@@ -28,7 +29,30 @@ pub(super) fn entry(application: &ApplicationStatus) -> Markup {
     html! {
         div.entry {
             p { (state) }
-            span.line.bad[state.0 == Tone::Bad] { (prose(&application.detail)) }
+            div.line.bad[state.0 == Tone::Bad] {
+                (with_original(application_note(application), "Technical details", &application.detail))
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_check_code_is_folded_away() {
+        for (detail, shown) in [
+            ("(tcp 515) fails (L4CON)", ">(tcp 515) fails<details"),
+            ("wanted 200 (L7STS/503)", ">wanted 200<details"),
+            ("patch day (KB5031)", ">patch day (KB5031)</div>"),
+        ] {
+            let application = ApplicationStatus {
+                detail: detail.into(),
+                ..ApplicationStatus::default()
+            };
+            let html = entry(&application).into_string();
+            assert!(html.contains(shown) && html.contains(detail), "{html}");
         }
     }
 }

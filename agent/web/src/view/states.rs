@@ -123,6 +123,18 @@ mod tests {
     }
 
     #[test]
+    fn a_returning_server_is_failing_only_after_a_failed_check() {
+        for (check, word) in [("INI", "Up"), ("L7OK/200", "Up"), ("L4CON", "Failing")] {
+            let server = ServerStatus {
+                status: "UP 1/3".into(),
+                check: check.into(),
+                ..ServerStatus::default()
+            };
+            assert_eq!(server_badge(&StatusReply::default(), &server).1, word);
+        }
+    }
+
+    #[test]
     fn each_server_status_has_words() {
         for (status, word, reason) in [
             ("UP", "Up", ""),

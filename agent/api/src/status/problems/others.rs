@@ -87,11 +87,15 @@ impl Grouping<'_> {
                 "If this lasts, check the agent and its disk on {}, or remove a lost node.",
                 super::listed(&left.unconfirmed)
             ),
-            Some(left) if !left.to_restart.is_empty() => format!(
-                "Restart ha-agent on {}, one node at a time and the VIP owner last.",
-                left.to_restart.join(", ")
-            ),
-            None if is_suspended => "Finish it in the web UI, under Settings > Timing. Or use `ha-cli config edit` to apply the planned timing, and then to restore \"serve\".".to_owned(),
+            Some(left) if !left.to_restart.is_empty() => {
+                let mut nodes = left.to_restart.clone();
+                nodes.sort_by_key(|node| *node == self.status.holder);
+                format!(
+                    "Restart ha-agent on {}, one node at a time and the VIP owner last.",
+                    nodes.join(", ")
+                )
+            }
+            None if is_suspended => "Finish it in the web UI, under Settings > Timing. Or use `ha-cli config edit` to apply the planned timing, and then to restore \"serve\" and remove the `planned_` keys.".to_owned(),
             _ => String::new(),
         };
         let effect = if is_suspended {
@@ -190,7 +194,11 @@ impl Grouping<'_> {
             HookFailed => words(
                 format!("The managed file of hook {subject} was not rolled out."),
                 "The application may have an outdated list of servers.",
-                "Correct the fault on the named node.",
+                if self.status.awaited_nodes.is_empty() {
+                    "Correct this fault."
+                } else {
+                    "Rejoin the missing nodes, because the hook may need their labels. If the fault remains, correct it."
+                },
             ),
             DirectFailed => words(
                 format!(
