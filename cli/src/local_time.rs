@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ha_config::time_text::{self, TimeError};
-use ha_core::base::units::{parse_duration, utc};
+use ha_core::base::units::utc;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
@@ -43,7 +43,7 @@ pub fn until(text: &str) -> Result<u64, TimeError> {
 
 /// Parses a duration, or a future time as the duration until then.
 pub fn remaining(text: &str) -> Result<Duration, TimeError> {
-    if let Ok(duration) = parse_duration(text) {
+    if let Some(duration) = time_text::duration(text)? {
         return Ok(duration);
     }
     let now_ms = crate::clock::unix_ms();

@@ -1,6 +1,6 @@
 //! Parses the times in commands, forms and files, including every format that the programs print.
 
-use ha_core::base::units::{millis, parse_duration};
+use ha_core::base::units::{ParseDurationError, millis, parse_duration};
 use jiff::Timestamp;
 use jiff::civil::{Date, Time};
 use jiff::fmt::temporal::Pieces;
@@ -8,6 +8,7 @@ use jiff::tz::AmbiguousOffset;
 pub use jiff::tz::TimeZone;
 use std::fmt;
 use std::ops::RangeInclusive;
+use std::time::Duration;
 
 const MINUTE_MS: u64 = 60_000;
 
@@ -16,6 +17,8 @@ pub enum TimeError {
     Invalid,
     /// Like `Invalid`, where a duration is allowed too.
     InvalidTimeOrDuration,
+    /// A duration such as `1.5h`, with its value.
+    Fraction(Duration),
     UnknownZone,
     Future,
     Past,
@@ -30,6 +33,7 @@ impl fmt::Display for TimeError {
             Self::Invalid => f.write_str(EXAMPLES),
             Self::InvalidTimeOrDuration => write!(f, "{EXAMPLES}, or a duration such as 2h"),
             Self::UnknownZone => f.write_str("the text after the time is not a known time zone: use UTC, an offset such as +01:00, or a name such as Europe/Berlin"),
+            Self::Fraction(value) => write!(f, "{}", ParseDurationError::Fraction(*value)),
             Self::Future => f.write_str("this time is in the future"),
             Self::Past => f.write_str("this time is in the past"),
             Self::Skipped(date) => write!(f, "this time does not exist on {date} because daylight saving time starts: choose an earlier or later time"),
@@ -49,6 +53,14 @@ impl TimeError {
     }
 }
 
+/// Parses a duration in a field that also takes a time. `None` means that it may be a time.
+pub fn duration(text: &str) -> Result<Option<Duration>, TimeError> {
+    match parse_duration(text) {
+        Err(ParseDurationError::Fraction(value)) => Err(TimeError::Fraction(value)),
+        other => Ok(other.ok()),
+    }
+}
+
 /// Parses a time or an age (`2h`) for a search. A time without a date means its latest day.
 /// Returns the day, minute or second that the text names, in Unix milliseconds.
 ///
@@ -59,7 +71,7 @@ pub fn past(text: &str, zone: &TimeZone, now_ms: u64) -> Result<RangeInclusive<u
     if is_now(text) {
         return Ok(now_ms..=now_ms);
     }
-    if let Ok(age) = parse_duration(text.trim().trim_end_matches(" ago")) {
+    if let Some(age) = duration(text.trim().trim_end_matches(" ago"))? {
         // In a request, 0 means no limit.
         let at = now_ms.saturating_sub(millis(age)).max(1);
         return Ok(at..=at);

@@ -29,7 +29,7 @@ fn a_detached_optional_value_is_named() {
 }
 
 #[test]
-fn yes_is_accepted_by_any_command_and_in_any_place() {
+fn yes_is_a_global_option() {
     let mock = Mock::new();
     for line in [
         "member list --yes",
@@ -40,4 +40,10 @@ fn yes_is_accepted_by_any_command_and_in_any_place() {
     ] {
         mock.run(&Vec::from_iter(line.split(' '))).assert_code(0);
     }
+}
+
+#[test]
+fn an_age_with_a_fraction_gets_its_whole_form() {
+    let ran = Mock::new().run(&["events", "--since", "1.5h"]);
+    ran.assert_failure(2, &["write 90m"]);
 }

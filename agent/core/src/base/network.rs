@@ -222,8 +222,11 @@ pub fn typed_client(text: &str) -> String {
         // An empty text would select all clients.
         return text.to_owned();
     }
-    if let Ok(socket) = trimmed.parse::<SocketAddr>() {
-        return socket.ip().to_string();
+    for socket in [trimmed, &format!("{trimmed}:0")] {
+        // An IPv6 address can have its brackets without a port.
+        if let Ok(socket) = socket.parse::<SocketAddr>() {
+            return socket.ip().to_string();
+        }
     }
     let host = match trimmed.split_once(':') {
         Some((host, port)) if host.contains('.') && port.parse::<u16>().is_ok() => host,
@@ -318,6 +321,7 @@ mod tests {
             ("010.099.001.000", "10.99.1.0"),
             ("\u{200e} 10.99.1.1\t", "10.99.1.1"),
             ("10.099.1.1:9100", "10.99.1.1"),
+            ("[fd00::1]", "fd00::1"),
             ("[fd00::1]:9100", "fd00::1"),
             ("007.example.org:631", "007.example.org"),
             ("10.099.*", "10.99.*"),

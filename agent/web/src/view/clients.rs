@@ -7,7 +7,7 @@ use super::{Frame, age, devices, page, time};
 use crate::form::encoded;
 
 use ha_admin_client::names::Names;
-use ha_core::base::network::Network;
+use ha_core::base::network::{Network, typed_client};
 use ha_core::base::units::{bytes, span};
 use ha_proto::control::{DevicesReply, JournalReply, SessionsReply, StatusReply, WhereisReply};
 use ha_proto::last_uses;
@@ -100,7 +100,7 @@ fn results(status: &StatusReply, entered: &str, search: &Search, now_ms: u64) ->
     let client = &search.address;
     html! {
         @if let Some(old) = &search.open.may_be_old { p.note.bad { "This page may be out of date: " (super::prose(&old.why)) } }
-        @if entered != client && !client.is_empty() {
+        @if typed_client(entered) != *client && !client.is_empty() {
             p {
                 (entered) " now has the address " (client) "."
                 @for other in &search.other_addresses {
