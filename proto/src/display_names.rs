@@ -44,10 +44,21 @@ impl StatusReply {
     }
 
     fn display_name(&self, table: &str, name: &str, port: u16) -> Option<&str> {
-        let mut all = self.display_names.iter();
-        let found =
-            all.find(|n| n.port == u32::from(port) && n.name == name && n.table == table)?;
-        Some(&found.text)
+        let wanted = (rank(table), name, u32::from(port));
+        let found = self
+            .display_names
+            .binary_search_by_key(&wanted, |n| (rank(&n.table), n.name.as_str(), n.port));
+        Some(&self.display_names[found.ok()?].text)
+    }
+}
+
+/// Agents list the display names by table in this order, then by identifier, then by port.
+fn rank(table: &str) -> u8 {
+    match table {
+        "frontend" => 0,
+        "backend" => 1,
+        "virtual_ip" => 2,
+        _ => 3,
     }
 }
 
@@ -65,7 +76,7 @@ mod tests {
             text: text.into(),
         };
         let status = StatusReply {
-            display_names: vec![named(5555, "Spooler Controller"), named(0, "Paragon")],
+            display_names: vec![named(0, "Paragon"), named(5555, "Spooler Controller")],
             ..StatusReply::default()
         };
         assert_eq!(status.backend_name("a"), "Paragon");

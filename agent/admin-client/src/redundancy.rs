@@ -1,6 +1,6 @@
 //! What the loss of servers means for clients. This is only advice: the agent's guards decide.
 
-use crate::states::{backends, is_node_lost};
+use crate::states::{backends, is_node_lost, servers_by_backend};
 use ha_proto::control::{Endurance, ServerStatus, StatusReply};
 use ha_proto::{AdminMode, Machine, ServerDetail};
 use std::collections::{BTreeMap, BTreeSet};
@@ -106,12 +106,12 @@ fn serving_nodes(status: &StatusReply) -> BTreeMap<&str, BTreeSet<&str>> {
             node_of.extend(machine.servers.iter().map(|s| (s.id, node.name.as_str())));
         }
     }
+    let by_backend = servers_by_backend(status);
     let services = status.frontends.iter().filter_map(|frontend| {
-        let names = backends(status, frontend);
-        let mut servers = status
-            .servers
-            .iter()
-            .filter(|s| names.contains(&s.backend.as_str()))
+        let mut servers = backends(status, frontend)
+            .into_iter()
+            .filter_map(|name| by_backend.get(name))
+            .flatten()
             .peekable();
         servers.peek()?;
         let nodes: Option<BTreeSet<&str>> = servers

@@ -9,15 +9,41 @@ use super::verdict::verdict;
 use crate::form::encoded;
 use crate::snapshot::Snapshot;
 use ha_admin_client::redundancy::FaultTolerance;
+use ha_admin_client::states::servers_by_backend;
 use ha_core::base::units::count;
 use ha_core::state::trust::Access;
-use ha_proto::control::{Endurance, FrontendStatus, StatusReply, VirtualIpStatus};
+use ha_proto::control::{Endurance, FrontendStatus, ServerStatus, StatusReply, VirtualIpStatus};
 use ha_proto::open_sessions;
 use maud::{Markup, html};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// What the cards show of each backend. It is collected once, so that the cost of a card does not
+/// grow with the number of services.
+struct BackendIndex<'a> {
+    servers: BTreeMap<&'a str, Vec<&'a ServerStatus>>,
+    /// The backends that get a Rebalance link.
+    rebalanceable: BTreeSet<&'a str>,
+}
+
+impl<'a> BackendIndex<'a> {
+    fn of(status: &'a StatusReply) -> Self {
+        let spreads = status
+            .spreads
+            .iter()
+            .filter(|s| s.can_improve() || s.is_running());
+        BackendIndex {
+            servers: servers_by_backend(status),
+            rebalanceable: spreads
+                .flat_map(|s| &s.backends)
+                .map(String::as_str)
+                .collect(),
+        }
+    }
+}
 
 pub fn services(scene: &Scene<'_>) -> Markup {
     let status = &scene.snapshot.status;
+    let index = BackendIndex::of(status);
     let is_floating = |vip: &&VirtualIpStatus| !status.frontends.iter().any(|f| uses(f, vip));
     let heading = html! {
         div #services-head.head {
@@ -33,9 +59,9 @@ pub fn services(scene: &Scene<'_>) -> Markup {
         section #services {
             (scene.part("services-head", heading))
             div.packed {
-                @for frontend in &status.frontends { (service(scene, frontend)) }
+                @for frontend in &status.frontends { (service(scene, &index, frontend)) }
                 @for vip in status.virtual_ips.iter().filter(is_floating) { (floating_ip(scene, vip)) }
-                @for name in other_backends(status) { (other_backend(scene, name)) }
+                @for name in other_backends(status) { (other_backend(scene, &index, name)) }
                 @if status.frontends.is_empty() && !status.failover_only { article.card.empty {
                     h3 { "No load-balanced service yet" }
                     p.quiet { "A service accepts clients on ports of a virtual IP and sends them to healthy servers. A user with the admin role can add one." }
@@ -66,7 +92,7 @@ fn card(scene: &Scene<'_>, id: &str, content: Markup) -> Markup {
     scene.part(id, html! { article.service id=(id) { (content) } })
 }
 
-fn service(scene: &Scene<'_>, frontend: &FrontendStatus) -> Markup {
+fn service(scene: &Scene<'_>, index: &BackendIndex<'_>, frontend: &FrontendStatus) -> Markup {
     let (status, name) = (&scene.snapshot.status, &frontend.name);
     let vips = status.virtual_ips.iter().filter(|vip| uses(frontend, vip));
     let content = html! {
@@ -82,7 +108,7 @@ fn service(scene: &Scene<'_>, frontend: &FrontendStatus) -> Markup {
             div { dt { "Ports" } dd { (frontend.listeners.replace(',', ", ")) } }
         }
         (super::strip::of_service(scene.snapshot, &frontend.name))
-        @for name in backends(status, frontend) { (backend(scene, name)) }
+        @for name in backends(status, frontend) { (backend(scene, index, name)) }
     };
     card(scene, &format!("service-{name}"), content)
 }
@@ -99,22 +125,22 @@ pub(super) fn floating_ip(scene: &Scene<'_>, vip: &VirtualIpStatus) -> Markup {
     card(scene, &format!("vip-{}", vip.name), content)
 }
 
-fn other_backend(scene: &Scene<'_>, name: &str) -> Markup {
+fn other_backend(scene: &Scene<'_>, index: &BackendIndex<'_>, name: &str) -> Markup {
     let content = html! {
         header { h3 { (scene.snapshot.status.backend_name(name)) } span.tag { "backend without a service" } }
-        (backend(scene, name))
+        (backend(scene, index, name))
     };
     card(scene, &format!("backend-{name}"), content)
 }
 
-fn backend(scene: &Scene<'_>, name: &str) -> Markup {
+fn backend(scene: &Scene<'_>, index: &BackendIndex<'_>, name: &str) -> Markup {
     let status = &scene.snapshot.status;
-    let servers = status.servers.iter().filter(|s| s.backend == name);
+    let servers = index.servers.get(name);
     html! {
         div.backend {
-            h4 title=(name) { a href={ "/statistics?scope=" (encoded(name)) } { (status.backend_name(name)) } @if !status.is_stale() { span.quiet { " · " @if servers.clone().next().is_some() { (share_up(servers)) } @else { "no servers yet" } } } }
+            h4 title=(name) { a href={ "/statistics?scope=" (encoded(name)) } { (status.backend_name(name)) } @if !status.is_stale() { span.quiet { " · " @if let Some(servers) = servers { (share_up(servers.iter().copied())) } @else { "no servers yet" } } } }
             @if scene.allows(Access::Operator) { p {
-                @if status.spreads.iter().any(|s| (s.can_improve() || s.is_running()) && s.backends.iter().any(|b| b == name)) {
+                @if index.rebalanceable.contains(name) {
                     a href=(super::rebalance::url(name)) { "Rebalance" }
                 }
                 @if scene.allows(Access::Admin) {
@@ -171,6 +197,50 @@ pub(super) fn facts(snapshot: &Snapshot) -> Markup {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::time::{Duration, Instant};
+
+    /// The fastest of several rounds, because the machine may stall.
+    fn time_to_render(service_count: usize, pages: usize) -> Duration {
+        let mut status = crate::testing::cluster();
+        let servers = std::mem::take(&mut status.servers);
+        for number in 0..service_count {
+            let name = format!("s{number:04}");
+            status
+                .servers
+                .extend(servers.iter().map(|server| ServerStatus {
+                    backend: name.clone(),
+                    ..server.clone()
+                }));
+            status.frontends.push(FrontendStatus {
+                backend: name.clone(),
+                name,
+                ..FrontendStatus::default()
+            });
+        }
+        status.endures = Some(Endurance::default());
+        let snapshot = Snapshot {
+            status,
+            ..Snapshot::default()
+        };
+        let rounds = (0..7).map(|_| {
+            let start = Instant::now();
+            for _ in 0..pages {
+                std::hint::black_box(services(&Scene::new(&snapshot, Access::Admin)));
+            }
+            start.elapsed()
+        });
+        rounds.min().unwrap()
+    }
+
+    #[test]
+    fn the_cost_of_a_card_does_not_grow_with_the_services() {
+        let small_pages = time_to_render(50, 80);
+        let large_page = time_to_render(4000, 1);
+        assert!(
+            large_page < small_pages * 5,
+            "{large_page:?} against {small_pages:?}"
+        );
+    }
 
     #[test]
     fn the_fault_tolerance_counts_servers() {
