@@ -1,11 +1,12 @@
-//! Keeps a [`ListenerRecord`] in the data directory. Each function blocks.
+//! Keeps a [`ListenerRecord`] in a file. Each function blocks.
 //!
 //! The file has a line with the boot ID, a line with the time, and a line for each listener.
 
 use ha_core::base::time::Instant;
 use ha_core::control::warm_up::ListenerRecord;
 use ha_os::machine::{boot_id, listener_ids};
-use std::path::Path;
+use ha_os::service::runtime_dir;
+use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 const FILE: &str = "listeners";
@@ -20,9 +21,15 @@ pub(crate) fn identify() -> Option<ListenerRecord> {
     })
 }
 
+/// systemd's runtime directory is in memory, and lasts until the next boot, as the record must.
+fn path(data_dir: &Path) -> PathBuf {
+    let in_memory = runtime_dir().filter(|_| !ha_os::WINDOWS);
+    in_memory.as_deref().unwrap_or(data_dir).join(FILE)
+}
+
 /// Returns `None` if the file is missing, is damaged or is from another boot.
 pub(crate) fn load(data_dir: &Path) -> Option<ListenerRecord> {
-    let text = fs::read_to_string(data_dir.join(FILE)).ok()?;
+    let text = fs::read_to_string(path(data_dir)).ok()?;
     let mut lines = text.lines();
     if lines.next()? != boot_id()? {
         return None;
@@ -42,8 +49,13 @@ pub(crate) fn load(data_dir: &Path) -> Option<ListenerRecord> {
 pub(crate) fn save(data_dir: &Path, record: &ListenerRecord) -> io::Result<()> {
     let mut lines = vec![boot_id().unwrap_or_default(), record.at.0.to_string()];
     lines.extend(record.listeners.iter().map(|(at, id)| format!("{at} {id}")));
-    let path = data_dir.join(FILE);
+    let text = lines.join("\n");
+    let path = path(data_dir);
+    // Usually only the time has changed.
+    if ha_os::fs::update_in_place(&path, text.as_bytes()).is_some() {
+        return Ok(());
+    }
     let temporary = path.with_extension("new");
-    fs::write(&temporary, lines.join("\n"))?;
+    fs::write(&temporary, text)?;
     ha_os::fs::rename(&temporary, &path)
 }

@@ -22,7 +22,7 @@ pub use platform::{
 pub use windows::{check_service_program, create_personal, repair_service_directory};
 
 use std::fs::File;
-use std::io::{self, Write};
+use std::io::{self, Read as _, Seek as _, Write};
 use std::path::Path;
 
 /// The permissions of an [`AtomicFile`].
@@ -106,6 +106,30 @@ impl Write for AtomicFile<'_> {
     fn flush(&mut self) -> io::Result<()> {
         self.file.flush()
     }
+}
+
+/// A disk writes this many bytes completely or not at all.
+const SECTOR: usize = 512;
+
+/// Gives a file new content by overwriting its first sector, which costs the disk a fraction of an
+/// [`AtomicFile`]. Returns the file, which is not yet synced.
+///
+/// Returns `None` after an error, or if the length or a later sector differs. The caller must then
+/// replace the file.
+pub fn update_in_place(path: &Path, content: &[u8]) -> Option<File> {
+    let mut file = open_regular(File::options().read(true).write(true), path).ok()?;
+    if file.metadata().ok()?.len() != content.len() as u64 {
+        return None;
+    }
+    let mut saved = vec![0; content.len()];
+    file.read_exact(&mut saved).ok()?;
+    let (first_sector, rest) = content.split_at(content.len().min(SECTOR));
+    if !saved.ends_with(rest) {
+        return None;
+    }
+    file.rewind().ok()?;
+    file.write_all(first_sector).ok()?;
+    Some(file)
 }
 
 /// Removes a file.

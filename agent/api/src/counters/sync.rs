@@ -1,9 +1,11 @@
 //! Sends counters to the other members and saves them to disk, away from the lease thread.
 
-use crate::counters::{CounterService, SyncCursor};
+use crate::counters::{COMPARE_CLOCKS_EVERY, CounterService, SyncCursor};
 use crate::member_client::{MemberClient, channel_pool};
 use futures_util::future::{join, join_all};
 use ha_core::base::id::NodeId;
+use ha_core::base::sync::lock;
+use ha_core::base::time::Instant;
 use ha_node_transport::pool::ChannelPool;
 use ha_trust::keyring::write_private;
 use std::collections::BTreeMap;
@@ -17,7 +19,10 @@ use tokio::sync::Mutex;
 const SEND_EVERY: Duration = Duration::from_secs(1);
 /// Timeout per member, so that a failed one does not delay the others.
 const SEND_WITHIN: Duration = Duration::from_millis(700);
+/// Interval of saves on a node that has the only copy of its counters.
 const WRITE_EVERY: Duration = Duration::from_secs(5);
+/// With copies on other members, the file matters only if all nodes fail together.
+const WRITE_COPIED_EVERY: Duration = Duration::from_secs(60);
 /// How long shutdown waits for the last update and save.
 const SHUTDOWN_WITHIN: Duration = Duration::from_secs(2);
 /// Largest reply and largest file, in bytes. All retained counters fit.
@@ -31,6 +36,29 @@ pub(crate) struct CounterSync {
     channels: ChannelPool,
     cursors: Mutex<BTreeMap<NodeId, SyncCursor>>,
     written: Mutex<Vec<u8>>,
+    schedule: std::sync::Mutex<SaveSchedule>,
+}
+
+/// Spares the disk while another member receives this node's counters.
+#[derive(Default)]
+struct SaveSchedule {
+    copied_until: Instant,
+    next_save: Instant,
+}
+
+impl SaveSchedule {
+    fn on_delivery(&mut self, now: Instant) {
+        // Even an idle node has sent its next update by then.
+        self.copied_until = now + COMPARE_CLOCKS_EVERY + 2 * SEND_EVERY;
+    }
+
+    fn take_due(&mut self, now: Instant) -> bool {
+        let is_due = now >= self.next_save.min(self.copied_until);
+        if is_due {
+            self.next_save = now + WRITE_COPIED_EVERY;
+        }
+        is_due
+    }
 }
 
 impl CounterSync {
@@ -49,6 +77,7 @@ impl CounterSync {
             channels,
             cursors: Mutex::default(),
             written: Mutex::default(),
+            schedule: std::sync::Mutex::default(),
         })
     }
 
@@ -66,7 +95,10 @@ impl CounterSync {
             loop {
                 clock.rest(WRITE_EVERY).await;
                 self.counters.prune();
-                self.write().await;
+                let is_due = lock(&self.schedule).take_due(clock.now());
+                if is_due {
+                    self.write().await;
+                }
             }
         };
         join(sending, writing).await;
@@ -108,6 +140,7 @@ impl CounterSync {
         match client.call_within("Numbers", update, SEND_WITHIN).await {
             Ok(answer) => {
                 self.counters.merge_reply(id, asked, answer);
+                lock(&self.schedule).on_delivery(asked);
                 Some(up_to)
             }
             Err(error) => {
@@ -155,6 +188,22 @@ mod tests {
     };
     use ha_proto::Message as _;
     use ha_proto::control as pb;
+
+    #[test]
+    fn counters_are_saved_rarely_while_another_member_has_them() {
+        let mut schedule = SaveSchedule::default();
+        let mut saves = Vec::new();
+        for second in (0..=125_u64).step_by(5) {
+            let now = Instant::ZERO + Duration::from_secs(second);
+            if schedule.take_due(now) {
+                saves.push(second);
+            }
+            if second <= 100 && second.is_multiple_of(10) {
+                schedule.on_delivery(now);
+            }
+        }
+        assert_eq!(saves, [0, 60, 115, 120, 125]);
+    }
 
     /// With the longest names and the largest numbers.
     #[test]

@@ -62,7 +62,7 @@ impl SavedReport {
     }
 
     pub(super) async fn write(&self, bytes: Vec<u8>) {
-        self.change(move |path| write_private(path, &bytes)).await;
+        self.change(move |path| write_durably(path, &bytes)).await;
     }
 
     pub(super) async fn remove(&self) {
@@ -77,6 +77,46 @@ impl SavedReport {
         };
         if let Ok(Ok(Err(error))) = tokio::time::timeout(WRITE_WITHIN, changing).await {
             tracing::debug!(%error, file = FILE, "cannot update the pending outage report");
+        }
+    }
+}
+
+/// In an idle cluster, only the times change from one report to the next.
+fn write_durably(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    match ha_os::fs::update_in_place(path, bytes) {
+        Some(file) => file.sync_data(),
+        None => write_private(path, bytes),
+    }
+}
+
+// Windows may refuse to replace a file that the test holds open.
+#[cfg(test)]
+#[cfg(target_os = "linux")]
+mod tests {
+    use super::*;
+    use std::fs;
+    use std::io::Read as _;
+
+    #[test]
+    fn the_file_is_replaced_only_if_a_power_loss_could_tear_the_change() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join(FILE);
+        for (old_length, new_length, changed_at, is_in_place) in [
+            (90, 90, 89, true),
+            (90, 91, 0, false),
+            (90, 89, 0, false),
+            (600, 600, 511, true),
+            (600, 600, 512, false),
+        ] {
+            write_durably(&path, &vec![0; old_length]).unwrap();
+            let mut old_file = fs::File::open(&path).unwrap();
+            let mut report = vec![0; new_length];
+            report[changed_at] = 1;
+            write_durably(&path, &report).unwrap();
+            assert_eq!(fs::read(&path).unwrap(), report);
+            let mut in_old_file = Vec::new();
+            old_file.read_to_end(&mut in_old_file).unwrap();
+            assert_eq!(in_old_file == report, is_in_place);
         }
     }
 }
