@@ -111,7 +111,9 @@ impl Facts {
         let overlay = Overlay::default();
         let is_up = server_status::of(self, &overlay, place).up;
         let is_passive = !is_silent && server_status::is_passive(self, &overlay, place);
-        (!is_up && !is_passive).then(|| "down".to_owned())
+        let warms = self.health.get(&place.id).is_some_and(|h| h.warms);
+        let state = if warms { "warming up" } else { "down" };
+        (!is_up && !is_passive).then(|| state.to_owned())
     }
 
     pub(super) fn set_admin(

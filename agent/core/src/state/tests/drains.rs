@@ -142,6 +142,10 @@ fn shortage_names_the_servers_already_out() {
         second(&log),
         ["2 of 3 servers of backend b would be out of service: s3 (down) is already out"]
     );
+    let mut warming = health_change(log.server("s3"), false, "L4OK");
+    warming.warms = true;
+    log.ok(Command::Health(vec![warming]));
+    assert!(second(&log)[0].contains("s3 (warming up)"));
     log.set(AdminTarget::Node(node(1)), AdminState::Drain, false)
         .unwrap();
     assert_eq!(
