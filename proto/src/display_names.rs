@@ -44,11 +44,17 @@ impl StatusReply {
     }
 
     fn display_name(&self, table: &str, name: &str, port: u16) -> Option<&str> {
-        let wanted = (rank(table), name, u32::from(port));
-        let found = self
-            .display_names
-            .binary_search_by_key(&wanted, |n| (rank(&n.table), n.name.as_str(), n.port));
-        Some(&self.display_names[found.ok()?].text)
+        let all = &self.display_names;
+        let port = u32::from(port);
+        let wanted = (rank(table), name, port);
+        let sorted =
+            all.binary_search_by_key(&wanted, |n| (rank(&n.table), n.name.as_str(), n.port));
+        // A program may have built the reply itself, in any order.
+        let index = sorted.ok().or_else(|| {
+            all.iter()
+                .position(|n| n.port == port && n.name == name && n.table == table)
+        })?;
+        Some(&all[index].text)
     }
 }
 
@@ -76,7 +82,7 @@ mod tests {
             text: text.into(),
         };
         let status = StatusReply {
-            display_names: vec![named(0, "Paragon"), named(5555, "Spooler Controller")],
+            display_names: vec![named(5555, "Spooler Controller"), named(0, "Paragon")],
             ..StatusReply::default()
         };
         assert_eq!(status.backend_name("a"), "Paragon");
