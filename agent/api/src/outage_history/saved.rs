@@ -89,13 +89,10 @@ fn write_durably(path: &Path, bytes: &[u8]) -> io::Result<()> {
     }
 }
 
-// Windows may refuse to replace a file that the test holds open.
 #[cfg(test)]
-#[cfg(target_os = "linux")]
 mod tests {
     use super::*;
     use std::fs;
-    use std::io::Read as _;
 
     #[test]
     fn the_file_is_replaced_only_if_a_power_loss_could_tear_the_change() {
@@ -109,14 +106,12 @@ mod tests {
             (600, 600, 512, false),
         ] {
             write_durably(&path, &vec![0; old_length]).unwrap();
-            let mut old_file = fs::File::open(&path).unwrap();
             let mut report = vec![0; new_length];
             report[changed_at] = 1;
+            let is_updated = ha_os::fs::update_in_place(&path, &report).is_some();
+            assert_eq!(is_updated, is_in_place);
             write_durably(&path, &report).unwrap();
             assert_eq!(fs::read(&path).unwrap(), report);
-            let mut in_old_file = Vec::new();
-            old_file.read_to_end(&mut in_old_file).unwrap();
-            assert_eq!(in_old_file == report, is_in_place);
         }
     }
 }

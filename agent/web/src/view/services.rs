@@ -200,6 +200,7 @@ mod tests {
     use std::time::{Duration, Instant};
 
     /// The fastest of several rounds, because the machine may stall.
+    #[allow(clippy::disallowed_methods, reason = "the test measures real time")]
     fn time_to_render(service_count: usize, pages: usize) -> Duration {
         let mut status = crate::testing::cluster();
         let servers = std::mem::take(&mut status.servers);
