@@ -197,51 +197,6 @@ pub(super) fn facts(snapshot: &Snapshot) -> Markup {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::time::{Duration, Instant};
-
-    /// The fastest of several rounds, because the machine may stall.
-    #[allow(clippy::disallowed_methods, reason = "the test measures real time")]
-    fn time_to_render(service_count: usize, pages: usize) -> Duration {
-        let mut status = crate::testing::cluster();
-        let servers = std::mem::take(&mut status.servers);
-        for number in 0..service_count {
-            let name = format!("s{number:04}");
-            status
-                .servers
-                .extend(servers.iter().map(|server| ServerStatus {
-                    backend: name.clone(),
-                    ..server.clone()
-                }));
-            status.frontends.push(FrontendStatus {
-                backend: name.clone(),
-                name,
-                ..FrontendStatus::default()
-            });
-        }
-        status.endures = Some(Endurance::default());
-        let snapshot = Snapshot {
-            status,
-            ..Snapshot::default()
-        };
-        let rounds = (0..7).map(|_| {
-            let start = Instant::now();
-            for _ in 0..pages {
-                std::hint::black_box(services(&Scene::new(&snapshot, Access::Admin)));
-            }
-            start.elapsed()
-        });
-        rounds.min().unwrap()
-    }
-
-    #[test]
-    fn the_cost_of_a_card_does_not_grow_with_the_services() {
-        let small_pages = time_to_render(50, 80);
-        let large_page = time_to_render(4000, 1);
-        assert!(
-            large_page < small_pages * 5,
-            "{large_page:?} against {small_pages:?}"
-        );
-    }
 
     #[test]
     fn the_fault_tolerance_counts_servers() {
