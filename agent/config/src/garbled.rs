@@ -17,12 +17,14 @@ const CODE_PAGES: [&str; 3] = [
 pub(crate) fn find(text: &str) -> Option<(String, char)> {
     let start = text.find(|c: char| !c.is_ascii())?;
     let text = &text[start..];
-    CODE_PAGES.iter().find_map(|page| {
+    let readings = CODE_PAGES.iter().filter_map(|page| {
         let bytes: Option<Vec<u8>> = text.chars().map(|c| byte_of(c, page)).collect();
         let original = String::from_utf8(bytes?).ok()?;
         let meant = original.chars().next().filter(|c| is_plausible(*c))?;
         Some((text.chars().take(meant.len_utf8()).collect(), meant))
-    })
+    });
+    // Several code pages can fit. The common letters come first in Unicode.
+    readings.min_by_key(|(_, meant)| *meant)
 }
 
 fn byte_of(c: char, page: &str) -> Option<u8> {
