@@ -34,6 +34,16 @@ pub(super) async fn prepare(ctx: &mut Context, command: &mut Command) -> Result<
             | Command::Rebalance(_)
     );
     let is_session_list = matches!(command, Command::Sessions { .. });
+    // A change may wait longer than a lookup, so it can outlast a fault that ends the lookup.
+    let begins_with_change = matches!(
+        command,
+        Command::Weight { .. }
+            | Command::Override(_)
+            | Command::Pin { .. }
+            | Command::Unpin { .. }
+            | Command::ClearSticky { .. }
+            | Command::Rebalance(_)
+    );
     let argument = argument(command);
     let shows_names = ctx.is_for_person() && (lists_servers || argument.is_some());
     let argument = argument.filter(|(kind, text)| match kind {
@@ -44,18 +54,14 @@ pub(super) async fn prepare(ctx: &mut Context, command: &mut Command) -> Result<
         return Ok(());
     }
     let needs_leader = matches!(argument, Some((Kind::Server, _))) && !is_session_list;
+    let is_display_name = argument.iter().any(|(_, text)| text.contains(' '));
     let status = match ctx.cluster.status().await {
         Ok(status) => status,
+        Err(failure) if is_display_name => return Err(failure),
+        Err(_) if begins_with_change => return Ok(()),
         Err(failure) if failure.exit == Exit::Unreachable => return Err(failure),
         // The lookup has used up the timeout, and the command would wait as long again.
         Err(failure) if failure.exit == Exit::NoMajority && needs_leader => return Err(failure),
-        Err(failure)
-            if argument
-                .as_ref()
-                .is_some_and(|(_, text)| text.contains(' ')) =>
-        {
-            return Err(failure);
-        }
         // With identifiers, the command may still work, and otherwise reports its own failure.
         Err(_) => return Ok(()),
     };

@@ -91,3 +91,11 @@ fn a_target_with_a_slash_accepts_the_name_of_its_backend() {
         }
     }
 }
+
+#[test]
+fn a_failed_lookup_does_not_prevent_a_change() {
+    let mock = Mock::with(|state| state.no_leader = u32::MAX);
+    let ran = mock.run(&["weight", "app/alpha", "5", "--timeout", "300ms"]);
+    ran.assert_code(9);
+    assert!(mock.count("SetWeight") > 0);
+}
