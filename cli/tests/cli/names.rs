@@ -97,5 +97,5 @@ fn a_failed_lookup_does_not_prevent_a_change() {
     let mock = Mock::with(|state| state.no_leader = u32::MAX);
     let ran = mock.run(&["weight", "app/alpha", "5", "--timeout", "300ms"]);
     ran.assert_code(9);
-    assert!(mock.count("SetWeight") > 0);
+    assert!(mock.count("Adjust") > 0);
 }
