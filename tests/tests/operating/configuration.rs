@@ -171,7 +171,7 @@ fn an_address_in_use_is_refused_without_disturbing_its_machine() {
         added.ok().expect("a stray address");
     }
     let client = run.cluster.topology().client(1).ip4().to_string();
-    let own = |number| format!("found that {} is node-{number}'s own address", ip(number));
+    let own = |number| format!("that {} is node-{number}'s own address", ip(number));
     let rows = [
         (ip(leader), own(leader)),
         (ip(other), own(other)),
