@@ -1,8 +1,8 @@
 //! A stub of the `base2histogram` crate that records nothing.
 //!
-//! openraft records its batch sizes in these histograms, but nothing reads them because its
-//! `runtime-stats` feature is off. The real crate builds the tables for all sixteen precisions on
-//! first use: 25 MiB, or half the memory of an idle agent. This stub has the same API and no tables.
+//! openraft depends on this crate, but creates histograms only with its `runtime-stats` feature,
+//! which is off. The real crate builds the tables for all sixteen precisions on first use: 25 MiB,
+//! or half the memory of an idle agent. This stub has the same API and no tables.
 
 use std::fmt;
 use std::marker::PhantomData;

@@ -20,9 +20,9 @@ impl Timing {
     /// The longest `failover_timeout` that cluster.toml accepts.
     pub const FAILOVER_TIMEOUT_MAX: Duration = Duration::from_secs(10);
 
-    /// The Raft library's heartbeat interval; it checks its timers five times as often. Followers
-    /// learn that the leader is alive from its more frequent `Lease` messages, and ignore their
-    /// election timer while their lease grant lasts.
+    /// The Raft library's heartbeat interval. Followers learn that the leader is alive from its
+    /// more frequent `Lease` messages, and ignore their election timer while their lease grant
+    /// lasts.
     pub const fn heartbeat(self) -> Duration {
         Duration::from_millis(match self {
             Timing::Lan => 200,
