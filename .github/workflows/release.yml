@@ -16,6 +16,9 @@ jobs:
   windows:
     needs: check-tag
     uses: ./.github/workflows/windows.yml
+    secrets:
+      NPCAP_OEM_USERNAME: ${{ secrets.NPCAP_OEM_USERNAME }}
+      NPCAP_OEM_PASSWORD: ${{ secrets.NPCAP_OEM_PASSWORD }}
   publish:
     needs: [ci, windows]
     runs-on: ubuntu-24.04

@@ -5,10 +5,15 @@ on:
   pull_request:
   workflow_dispatch:
   workflow_call:
+    secrets:
+      NPCAP_OEM_USERNAME:
+        required: false
+      NPCAP_OEM_PASSWORD:
+        required: false
 permissions:
   contents: read
 env:
-  # The tests of native mode use these addresses on an adapter of their own.
+  # The tests use these addresses on an adapter of their own.
   HA_OWN_ADDRESS: 192.0.2.1
   HA_SPARE_ADDRESS: 192.0.2.100
 defaults:
@@ -191,6 +196,55 @@ jobs:
       - shell: powershell
         timeout-minutes: 30
         run: ./tests/windows/container.ps1
+      - if: always()
+        uses: ./.github/actions/evidence
+        with:
+          status: ${{ job.status }}
+          os: windows-2022
+
+  # A job's condition cannot read secrets. This job lets GitHub show packet-mode as skipped, not as passed.
+  npcap-secrets:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    outputs:
+      present: ${{ steps.secrets.outputs.present }}
+    steps:
+      - id: secrets
+        name: Report whether packet-mode can run
+        env:
+          PRESENT: ${{ secrets.NPCAP_OEM_USERNAME != '' && secrets.NPCAP_OEM_PASSWORD != '' }}
+        run: |
+          echo "present=$PRESENT" >>"$GITHUB_OUTPUT"
+          if [ "$PRESENT" != true ]; then
+            reason='needs the secrets NPCAP_OEM_USERNAME and NPCAP_OEM_PASSWORD: see CONTRIBUTING.md'
+            echo "::warning::packet-mode: not run. It $reason"
+            printf '| check | result | detail |\n|---|---|---|\n| packet-mode | not run | %s |\n' "$reason" >>"$GITHUB_STEP_SUMMARY"
+          fi
+
+  # Packet mode is the default, so a failure here blocks a release.
+  packet-mode:
+    needs: [packages, npcap-secrets]
+    if: needs.npcap-secrets.outputs.present == 'true'
+    runs-on: windows-2022
+    timeout-minutes: 55
+    steps:
+      - run: git config --global core.autocrlf false
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@v8
+        with:
+          name: packages
+          path: packages
+      - shell: powershell
+        timeout-minutes: 10
+        env:
+          NPCAP_OEM_USERNAME: ${{ secrets.NPCAP_OEM_USERNAME }}
+          NPCAP_OEM_PASSWORD: ${{ secrets.NPCAP_OEM_PASSWORD }}
+        run: ./tests/windows/npcap.ps1
+      - shell: powershell
+        timeout-minutes: 35
+        run: ./tests/windows/packet-mode.ps1
       - if: always()
         uses: ./.github/actions/evidence
         with:

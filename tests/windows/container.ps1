@@ -1,26 +1,11 @@
-# Tests native mode from Windows containers, which have their own addresses and ARP caches.
+# Tests native mode from Windows containers.
 # It needs a disposable Windows Server 2022 with Docker, and the MSI in the directory `packages`.
-. "$PSScriptRoot/machine.ps1"
+. "$PSScriptRoot/docker.ps1"
 if (Test-Path C:\ProgramData\ha-agent\agent.toml) { throw 'this machine has an agent: use a disposable machine' }
 
-function Start-Machine([string]$Name, [string]$Address) {
-    Invoke-Program 0 docker run --detach --name $Name --network ha-test --ip $Address `
-        mcr.microsoft.com/windows/servercore:ltsc2022 ping -t 127.0.0.1
-}
+function Test-ArpEntry([string]$Mac) { (Get-ClientArpEntry $vip) -eq $Mac }
 
-# ping.exe also exits with 0 for "host unreachable", but only an echo reply has a TTL.
-function Test-Ping([string]$Address) { "$(docker exec client ping -n 2 -w 1000 $Address)" -match 'TTL=' }
-
-function Test-ArpEntry([string]$Mac) { "$(Invoke-Program 0 docker exec client arp -a $vip)" -match $Mac }
-
-Test-Claim 'A container starts on a private network' -Required {
-    Start-Service docker
-    Invoke-Program 0 docker network create --driver nat --subnet $subnet --gateway $own ha-test
-    # The client is also the node's gateway, so it receives the announcements that a router would.
-    Start-Machine client $gateway
-    Wait-For $own { Test-Address $own }
-    Add-Gateway
-}
+Test-Claim 'A container starts on a private network' -Required { Start-Client }
 Test-Claim 'The capture starts' { Start-Capture container }
 # If this test fails, a later reply proves nothing about setup's rule.
 $firewall = 'Windows Firewall drops pings before setup'

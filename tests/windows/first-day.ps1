@@ -21,7 +21,7 @@ public static int TryPrinter(string name) {
 
 # Returns the service's process and its watchdog.
 function Get-AgentProcess {
-    $id = (Get-CimInstance Win32_Service -Filter "Name = 'ha-agent'").ProcessId
+    $id = Get-AgentId
     $found = @(Get-CimInstance Win32_Process -Filter "Name = 'ha-agent.exe' AND (ProcessId = $id OR ParentProcessId = $id)")
     if ($found.Count -ne 2) { throw "expected the agent and its watchdog, found $($found.Count) processes" }
     Get-Process -Id $found.ProcessId

@@ -44,7 +44,30 @@ try {
     Assert-Result '' { Get-ArpTarget "$work/arp" 192.0.2.254 }
     [IO.File]::WriteAllBytes("$work/arp", $block[0..50])
     Assert-Result 'error: *damaged*' { Get-ArpTarget "$work/arp" 192.0.2.100 }
+
+    $table = '', 'Interface: 192.0.2.254 --- 0x11', '  Internet Address      Physical Address      Type',
+        '  192.0.2.100           00-15-5d-01-02-03     dynamic', '  192.0.2.7             00-00-00-00-00-00     invalid',
+        '  192.0.2.8                                   invalid'
+    Assert-Result '00-15-5d-01-02-03' { Find-ArpEntry $table 192.0.2.100 }
+    foreach ($absent in 1, 7, 8, 254) { Assert-Result '' { Find-ArpEntry $table "192.0.2.$absent" } }
+
+    $probe = [Net.Sockets.TcpListener]::new([ipaddress]::Loopback, 0)
+    $probe.Start()
+    $port = $probe.LocalEndpoint.Port
+    $probe.Stop()
+    $null = Start-EchoServer 127.0.0.1 $port
+    $bytes = [byte[]]::new(4MB)
+    [Random]::new(1).NextBytes($bytes)
+    [IO.File]::WriteAllBytes("$work/sent", $bytes)
+    Assert-Result '200' { (Invoke-WebRequest -NoProxy "http://127.0.0.1:$port/").StatusCode }
+    Invoke-WebRequest -NoProxy "http://127.0.0.1:$port/" -Method Post -InFile sent -OutFile returned
+    Assert-Result '' { Assert-SameFile sent returned }
+    $bytes[-1] = $bytes[-1] -bxor 1
+    [IO.File]::WriteAllBytes("$work/returned", $bytes)
+    Assert-Result 'error: returned * differs from sent *' { Assert-SameFile sent returned }
+    Assert-Result 'error: *' { Assert-SameFile absent absent }
 } finally {
+    Get-Job | Remove-Job -Force
     Pop-Location
     Remove-Item -Recurse $work
 }

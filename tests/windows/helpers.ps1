@@ -86,3 +86,41 @@ function Get-ArpTarget([string]$File, [string]$From) {
         }
     }
 }
+
+# Returns the MAC address that the output of `arp -a` gives for an address. An unanswered request can leave zeros.
+function Find-ArpEntry([string[]]$Table, [string]$Address) {
+    foreach ($line in $Table) {
+        $ip, $mac, $null = -split $line
+        if ($ip -eq $Address -and $mac -match '^(\w\w-){5}\w\w$' -and $mac -ne '00-00-00-00-00-00') { $mac }
+    }
+}
+
+function Assert-SameFile([string]$Expected, [string]$Actual) {
+    if ((Get-FileHash $Expected).Hash -ne (Get-FileHash $Actual).Hash) {
+        throw "$Actual ($((Get-Item $Actual).Length) bytes) differs from $Expected ($((Get-Item $Expected).Length) bytes)"
+    }
+}
+
+# Returns a background job that answers each HTTP request with its body. On Windows it listens through HTTP.sys.
+function Start-EchoServer([string]$Address, [int[]]$Ports) {
+    $server = Start-Job -ArgumentList $Address, $Ports {
+        param([string]$Address, [int[]]$Ports)
+        $ErrorActionPreference = 'Stop'
+        $listener = [Net.HttpListener]::new()
+        foreach ($port in $Ports) { $listener.Prefixes.Add("http://${Address}:$port/") }
+        $listener.Start()
+        'listening'
+        while ($true) {
+            $next = $listener.GetContextAsync()
+            # PowerShell cannot stop a job during a blocking call.
+            while (-not $next.Wait(200)) { }
+            $body = [IO.MemoryStream]::new()
+            try {
+                $next.Result.Request.InputStream.CopyTo($body)
+                $next.Result.Response.Close($body.ToArray(), $true)
+            } catch { $next.Result.Response.Abort() }
+        }
+    }
+    Wait-For 'the echo server' { Receive-Job -Keep $server }
+    $server
+}

@@ -36,9 +36,11 @@ function Add-Gateway { New-NetRoute 198.51.100.0/24 -InterfaceIndex (Get-TestAda
 
 function Wait-Vip { Wait-For 'the VIP' { Test-Address $vip } }
 
-# Windows' RPC endpoint mapper on port 135 stands in for the application.
-function Invoke-Setup([int]$ExitCode) {
-    Invoke-Program $ExitCode ha-agent setup --profile custom --set ports=135 --failover-only `
+function Get-AgentId { (Get-CimInstance Win32_Service -Filter "Name = 'ha-agent'").ProcessId }
+
+# By default the node uses native mode, and Windows' RPC endpoint mapper on port 135 stands in for the application.
+function Invoke-Setup([int]$ExitCode, [string[]]$Options = ('--profile', 'custom', '--set', 'ports=135', '--failover-only')) {
+    Invoke-Program $ExitCode ha-agent setup @Options `
         --virtual-ip "$vip/24" --name node-1 --listen $own --web-allow $subnet --yes
 }
 
