@@ -269,17 +269,21 @@ fn least_loaded(
     turns: &mut RoundRobinState,
     loads: &(impl Loads + ?Sized),
 ) -> Option<usize> {
-    let least = from
-        .iter()
-        .map(|i| load_over_weight(&servers[*i], loads))
-        .min()?;
+    let mut least = u64::MAX;
+    let mut equals = Vec::new();
+    for &i in from {
+        // Each load is read once, because other workers change it meanwhile.
+        let load = load_over_weight(&servers[i], loads);
+        if load < least {
+            least = load;
+            equals.clear();
+        }
+        if load == least {
+            equals.push(i);
+        }
+    }
     // Round robin among equals, as in HAProxy. Otherwise the first server would get every client
     // when idle.
-    let equals: Vec<usize> = from
-        .iter()
-        .copied()
-        .filter(|i| load_over_weight(&servers[*i], loads) == least)
-        .collect();
     turns.of_servers(servers, &equals)
 }
 

@@ -589,3 +589,27 @@ fn suspect_server_yields_to_a_healthy_substitute() {
     b.servers[0].up = false;
     assert_eq!(one(&b, &bound_to(2), &mut loads, &[]), Pick::Sticky(1));
 }
+
+#[test]
+fn leastconn_finds_a_server_while_other_workers_change_the_loads() {
+    /// Each reading finds one more session.
+    struct Rising(std::cell::Cell<u32>);
+    impl Loads for Rising {
+        fn sessions(&self, _: &ServerView) -> u32 {
+            self.0.replace(self.0.get() + 1)
+        }
+        fn random(&mut self) -> u64 {
+            0
+        }
+    }
+    let picked = pick(
+        &weighted(Balance::LeastConn, &[1, 1]),
+        &StickTable::default(),
+        info(client(7)),
+        Timestamp(0),
+        &mut RoundRobinState::default(),
+        &mut Rising(0.into()),
+        &[],
+    );
+    assert_eq!(picked, Pick::Balanced(0));
+}
