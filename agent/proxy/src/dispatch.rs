@@ -145,7 +145,7 @@ impl<S> ServerHold<S> {
     ) -> bool {
         if self.slot.is_none()
             && let Some(stats) = &self.stats
-            && let Acquired::Now(slot) = stats.pool().acquire(0)
+            && let Some(slot) = stats.pool().try_acquire()
         {
             self.slot = Some(slot);
             entry.set_server(server);
@@ -168,6 +168,23 @@ impl<S> ServerHold<S> {
     pub(super) fn close(&mut self) {
         self.server = None;
         self.slot = None;
+    }
+
+    /// Keeps a granted slot, unless its server has left the view.
+    fn keep_slot(
+        &mut self,
+        worker: &Worker,
+        entry: &SessionEntry,
+        slot: Slot,
+    ) -> Result<StepResult, CloseReason> {
+        let server = slot.server().ok_or(CloseReason::Internal)?;
+        self.stats = worker.counted_view().server(server).cloned();
+        if self.stats.is_none() {
+            return Ok(StepResult::ServerChanged);
+        }
+        entry.wait_for(Some(server));
+        self.slot = Some(slot);
+        Ok(StepResult::GotSlot(server))
     }
 
     /// Frees the slot, and resets a connection that is unused because the client was bound elsewhere.
@@ -328,6 +345,17 @@ async fn run_steps<C: Connector>(
                     worker.shared().binder().refresh(key, used),
                 ));
                 StepResult::Refreshed
+            }
+            Step::Reserve(server) => {
+                let backend = dispatch.backend().map(|b| b.name.as_str());
+                held.trace.enter(worker, entry, backend);
+                held.release_server(entry);
+                let counted = worker.counted_view();
+                let stats = counted.server(server).ok_or(CloseReason::NoServer)?;
+                match stats.pool().try_acquire() {
+                    Some(slot) => held.keep_slot(worker, entry, slot)?,
+                    None => StepResult::SlotTaken,
+                }
             }
             Step::Wait(request) => {
                 let backend = dispatch.backend().map(|b| b.name.as_str());
@@ -511,14 +539,7 @@ async fn slot<C: Connector>(
             }
         }
     };
-    let server = slot.server().ok_or(CloseReason::Internal)?;
-    held.stats = worker.counted_view().server(server).cloned();
-    if held.stats.is_none() {
-        return Ok(StepResult::ServerChanged);
-    }
-    entry.wait_for(Some(server));
-    held.slot = Some(slot);
-    Ok(StepResult::GotSlot(server))
+    held.keep_slot(worker, entry, slot)
 }
 
 fn acquire(

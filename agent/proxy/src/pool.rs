@@ -222,6 +222,16 @@ impl Pool {
         self.serve_queue();
     }
 
+    /// Takes a slot that no waiter may use, without joining the queue.
+    pub(super) fn try_acquire(self: &Arc<Pool>) -> Option<Slot> {
+        if self.wait_queue.waiting.load(SeqCst) == 0 && self.take(1) {
+            return Some(self.slot());
+        }
+        let mut waiters = self.wait_queue.waiters();
+        self.hand_out(&mut waiters);
+        self.take(1).then(|| self.slot())
+    }
+
     /// Takes a slot, or joins a queue of at most `longest` waiters (0 means unlimited).
     pub(super) fn acquire(self: &Arc<Pool>, longest: u32) -> Acquired {
         if self.wait_queue.waiting.load(SeqCst) == 0 && self.take(1) {

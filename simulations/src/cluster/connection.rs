@@ -190,6 +190,7 @@ impl<'a> Connection<'a> {
             }
             Step::Commit if self.is_committed().await => StepResult::Committed,
             Step::Commit => StepResult::Uncommitted,
+            Step::Reserve(server) => self.reserve(server).await,
             Step::Wait(line) => return self.wait(line, dispatch, is_cut).await,
             Step::Forward(_) | Step::GiveUp(_) => StepResult::Arrived,
         })
@@ -412,6 +413,21 @@ fn forwarded(
 const POLL_MS: u64 = 50;
 
 impl Connection<'_> {
+    /// Takes a slot if one is free.
+    async fn reserve(&mut self, server: ServerId) -> StepResult {
+        self.slot = None;
+        let queue = Queue::Server(server);
+        let mut place = self.running.slots.enter(queue.clone(), self.client, queue);
+        self.slot = place.turn.try_recv().ok();
+        drop(place);
+        if self.slot.is_some() {
+            return StepResult::GotSlot(server);
+        }
+        // With a planted stale view, the same choice repeats, and time must pass meanwhile.
+        scheduler::sleep(Duration::from_millis(POLL_MS)).await;
+        StepResult::SlotTaken
+    }
+
     /// Queues for a slot until it is granted, the queue times out or the server changes.
     async fn wait(
         &mut self,

@@ -135,7 +135,12 @@ async fn serve(
                 pending: &*running.binder,
             },
         );
-        if chooses && matches!(step, Step::Bind { .. } | Step::Refresh(..) | Step::Wait(_)) {
+        if chooses
+            && matches!(
+                step,
+                Step::Bind { .. } | Step::Refresh(..) | Step::Reserve(_) | Step::Wait(_)
+            )
+        {
             connection.decided_from(view);
         }
         if is_cut() || connection.is_left() {

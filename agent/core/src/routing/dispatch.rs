@@ -11,6 +11,7 @@
 //!
 //! A new client is bound before it connects, so that its concurrent sessions agree. An existing
 //! binding moves only after the connect, so that a port on which no server listens moves nobody.
+//! If the algorithm chooses a server that has a `maxconn`, the session reserves its slot first.
 //! `retry` decides what follows a failed connect, and `departure` when a silent server is left.
 //! `job_wait` starts over for a job that has found no server.
 //!
@@ -92,6 +93,7 @@ pub struct Dispatch {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     New,
+    Reserving(usize),
     Settling(usize, u8),
     Binding(usize, u8),
     Refreshing(usize),
@@ -143,6 +145,11 @@ impl Dispatch {
                 self.choose(ctx)
             }
             (Phase::Pausing, H::Paused) => self.choose(ctx),
+            (Phase::Reserving(i), H::GotSlot(server)) => {
+                self.slot = Some(server);
+                self.go_to(i, false, ctx)
+            }
+            (Phase::Reserving(_), H::SlotTaken | H::ServerChanged) => self.choose(ctx),
             (Phase::Settling(i, round), H::Settled) => {
                 self.asked = None;
                 self.bind(i, round, ctx.now)
@@ -291,6 +298,13 @@ impl Dispatch {
         self.followed = own.filter(|_| is_own).map(|own| own.id);
         self.balanced &= !is_own;
         self.belongs = is_own || (backend.balance.is_by_hash() && own.is_none());
+        let server = &backend.servers[i];
+        // Another worker may take the last slot after the choice. The loser must choose again while
+        // no binding ties it to the full server.
+        if picked == Pick::Balanced(i) && !self.belongs && server.maxconn > 0 {
+            self.phase = Phase::Reserving(i);
+            return Step::Reserve(server.id);
+        }
         self.go_to(i, is_own, ctx)
     }
 

@@ -297,6 +297,7 @@ impl Accepted {
                         _ => StepResult::Uncommitted,
                     }
                 }
+                Step::Reserve(_) => unreachable!("no profile sets maxconn"),
                 Step::Wait(request) => match request.queue {
                     Queue::Server(server) => StepResult::GotSlot(server),
                     Queue::Backend { .. } => unreachable!("no profile sets maxconn"),

@@ -30,6 +30,9 @@ pub enum Step {
     /// Propose a binding's new use time and report [`StepResult::Refreshed`]. The commit is awaited
     /// as for a new binding. Otherwise the next VIP owner could expire the binding too early.
     Refresh(StickKey, StickEntry),
+    /// Release any connection and slot, and take a slot of this server without queueing. Report
+    /// [`StepResult::GotSlot`], [`StepResult::SlotTaken`] or [`StepResult::ServerChanged`].
+    Reserve(ServerId),
     /// Release any connection and slot, and acquire a slot. Report [`StepResult::GotSlot`],
     /// [`StepResult::QueueFull`], [`StepResult::ServerChanged`] or [`StepResult::QueueTimeout`].
     Wait(QueueRequest),
@@ -169,6 +172,8 @@ pub enum StepResult {
     Refreshed,
     /// The session holds a slot on this server.
     GotSlot(ServerId),
+    /// Another session has taken the server's last slot since the choice.
+    SlotTaken,
     QueueFull,
     /// The server stopped accepting this session while it was queued or connecting.
     ServerChanged,

@@ -176,6 +176,7 @@ fn short(step: &Step) -> String {
             RecentBinding::Replace => format!("bind again {}", proposal.server.0),
         },
         Step::Refresh(_, entry) => format!("refresh {}", entry.server.0),
+        Step::Reserve(server) => format!("reserve {}", server.0),
         Step::Wait(line) => match &line.queue {
             Queue::Server(server) => format!("wait {}", server.0),
             Queue::Backend { except } if except.is_empty() => "wait for any".into(),
@@ -299,6 +300,26 @@ fn suspicion_alone_never_rewrites_a_binding() {
 fn limited(mut backend: BackendView) -> BackendView {
     backend.servers.iter_mut().for_each(|s| s.maxconn = 1);
     backend
+}
+
+#[test]
+fn the_loser_of_a_last_slot_chooses_again_before_it_is_bound() {
+    let mut script = Script::in_view(view(limited(backend()), None));
+    assert_eq!(
+        script.play(&[H::Arrived, H::SlotTaken, H::GotSlot(ServerId(2)), bound(2)]),
+        [
+            "reserve 1",
+            "reserve 2",
+            "bind 2",
+            "connect 2 10.0.0.2:5022"
+        ]
+    );
+    let mut last = Script::in_view(view(limited(backend()), None));
+    last.next(H::Arrived);
+    last.sessions = 1;
+    assert_eq!(last.next(H::SlotTaken), "wait for any");
+    let mut sticky = Script::in_view(view(limited(backend()), Some((2, NOW))));
+    assert_eq!(sticky.next(H::Arrived), "wait 2");
 }
 
 #[test]

@@ -61,6 +61,35 @@ async fn a_freed_slot_serves_the_oldest_eligible_waiter_across_workers() {
     }
 }
 
+/// Two workers can choose a server's last slot at the same moment.
+#[tokio::test]
+async fn concurrent_clients_never_queue_beside_a_free_server() {
+    const SERVERS: u8 = 8;
+    for persistence in [None, sticky(BindingMode::Async)] {
+        let mut servers = Vec::new();
+        for id in 1..=SERVERS {
+            let mut limited = server(id.into(), echo_server("s").await);
+            limited.maxconn = 1;
+            servers.push(limited);
+        }
+        let mut b = backend("b", servers);
+        b.balance = Balance::First;
+        b.persistence = persistence;
+        let (lab, at) = Lab::tcp(4, b).await;
+        for round in 0..200 {
+            let mut connects = tokio::task::JoinSet::new();
+            for host in 1..=SERVERS {
+                connects.spawn(connect_from([127, 96, round, host].into(), at));
+            }
+            // Every client keeps its slot until all have one.
+            for client in &mut connects.join_all().await {
+                assert_eq!(name_of(client).await, 's');
+            }
+            lab.wait_idle().await;
+        }
+    }
+}
+
 #[tokio::test]
 async fn a_bound_client_queues_for_its_server_and_the_oldest_goes_first() {
     let mut b = two().await;
