@@ -39,6 +39,7 @@ fn a_server_gets_clients_only_when_it_is_set_up_correctly(family: Family) {
     let to_loopback = format!("ip address flush dev eth0 to {vip}; ip address add {vip} dev lo");
     machine.sh(&to_loopback);
     wait_for_reach(&cluster, &[1, 2, 3, EXTERNAL]);
+    wait_for_corrected_neighbours(&cluster);
 
     let observer = cluster.observe();
     let asking = cluster.topology().keep_asking(vip);
@@ -52,6 +53,24 @@ fn a_server_gets_clients_only_when_it_is_set_up_correctly(family: Family) {
     streams.settle(SOON).assert_intact("after a power loss");
     drop(asking);
     observer.finish().assert_changes_of_hand(vip, 1);
+}
+
+/// Since the conflict, other machines may map the VIP to the external server. The owner's next
+/// announcement corrects them, so the owner must live until then.
+fn wait_for_corrected_neighbours(cluster: &Cluster) {
+    let octets = cluster
+        .machine(EXTERNAL)
+        .mac()
+        .map(|octet| format!("{octet:02x}"));
+    let external = octets.join(":");
+    let show = format!("ip neighbour show to {}", cluster.plan.vip());
+    let topology = cluster.topology();
+    for machine in topology.nodes().iter().chain(topology.clients()) {
+        wait::until("the owner's announcement", SOON, || {
+            let entry = machine.sh(&show);
+            (!entry.contains(&external)).then_some(()).ok_or(entry)
+        });
+    }
 }
 
 /// Waits until `status` shows the server as down, for a reason that contains `text`.
