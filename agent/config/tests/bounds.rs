@@ -52,6 +52,7 @@ fn measured<T>(read: impl FnOnce() -> T) -> (T, Cost) {
     let _alone = ALONE
         .lock()
         .unwrap_or_else(std::sync::PoisonError::into_inner);
+    ha_test_support::stalls::start();
     let before = NOW.load(Relaxed);
     PEAK.store(before, Relaxed);
     let from = Instant::now();

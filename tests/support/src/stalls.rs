@@ -5,6 +5,7 @@
 
 #![allow(clippy::disallowed_methods, reason = "the stalls are in real time")]
 
+use std::cell::OnceCell;
 use std::fmt;
 use std::ops::RangeInclusive;
 use std::sync::{Mutex, MutexGuard, Once, PoisonError};
@@ -20,7 +21,12 @@ const STEP: Duration = Duration::from_millis(10);
 static THREADS: Once = Once::new();
 static MEASURED: Mutex<Stalls> = Mutex::new(Stalls::NONE);
 
-/// The stalls since the test took its turn.
+thread_local! {
+    /// When the test of this thread started its measurement.
+    static STARTED: OnceCell<Instant> = const { OnceCell::new() };
+}
+
+/// The stalls since the test called [`start`].
 #[derive(Clone, Debug)]
 pub struct Stalls {
     /// From the start to the end of each stall of at least [`HARMFUL`].
@@ -53,7 +59,7 @@ impl Stalls {
 impl fmt::Display for Stalls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if !THREADS.is_completed() {
-            return f.write_str("stalls were not measured, because the test took no turn");
+            return f.write_str("the test did not measure stalls");
         }
         write!(
             f,
@@ -66,8 +72,11 @@ impl fmt::Display for Stalls {
     }
 }
 
-/// Starts the measurement. It lasts as long as the process, which under nextest runs one test.
-pub(crate) fn start() {
+/// Starts the measurement for the current test. Taking a turn does this too.
+pub fn start() {
+    STARTED.with(|started| {
+        started.get_or_init(Instant::now);
+    });
     THREADS.call_once(|| {
         for processor in system::processors() {
             std::thread::spawn(move || watch(processor));
@@ -75,11 +84,17 @@ pub(crate) fn start() {
     });
 }
 
-/// The stalls so far. A test that has taken no turn has none.
+/// The stalls so far. Only a thread that has called [`start`] has harmful ones.
 pub fn measured() -> Stalls {
     // After a stall of the whole machine, this thread may run before those that record the stall.
     std::thread::sleep(2 * STEP);
-    lock().clone()
+    let mut stalls = lock().clone();
+    // Under `cargo test`, the process has also measured during earlier tests.
+    match STARTED.with(|started| started.get().copied()) {
+        Some(started) => stalls.harmful.retain(|stall| *stall.end() >= started),
+        None => stalls.harmful.clear(),
+    }
+    stalls
 }
 
 fn watch(processor: usize) {

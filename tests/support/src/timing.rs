@@ -1,8 +1,8 @@
 //! Timing assertions, which are the only failures that `tests/run` retries.
 //!
-//! Under `tests/run`, a failed [`assert_timing!`](crate::assert_timing) is recorded and the test
-//! continues, so every safety assertion after it still runs. `tests/run` then repeats the recorded
-//! tests. Under plain `cargo test`, and on the last attempt, the macro is an `assert!`.
+//! [`assert_timing!`](crate::assert_timing) is an `assert!`, unless the machine has stalled during
+//! the test. Under `tests/run`, the failure is then recorded and the test continues, so every safety
+//! assertion after it still runs. `tests/run` repeats the recorded tests at the end.
 
 use std::io;
 use std::ops::RangeInclusive;
@@ -11,21 +11,21 @@ use std::time::Instant;
 
 use crate::{append, current_test, print_uncaptured, stalls};
 
-/// The kinds of assertion that a busy machine can fail. No other assertion is retried.
+/// The kinds of assertion that a stalled machine can fail. No other assertion is retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Timing {
     /// An upper limit on the time for which clients get no service.
     Downtime,
     /// A limit on how long an operation takes or how late a timer fires.
     Latency,
-    /// No failover or visible connection error happens beyond those that the test causes. The test
-    /// is retried only if the machine stalled.
+    /// No failover or visible connection error happens beyond those that the test causes.
     Stability,
     /// The run collected enough data for a verdict.
     Coverage,
 }
 
-/// Like `assert!`, but `tests/run` may retry the test. The first argument names a [`Timing`].
+/// Like `assert!`, but `tests/run` retries the test after a stall. The first argument names a
+/// [`Timing`].
 ///
 /// Never use it for two VIP owners, a lost write, corrupt data or a panic.
 #[macro_export]
@@ -44,13 +44,13 @@ macro_rules! assert_timing {
 /// Queues the current test for a retry and returns.
 ///
 /// # Panics
-/// If the test cannot be retried, or if it lost its stability although the machine did not stall.
+/// If the test cannot be retried, or if the machine did not stall.
 #[track_caller]
 pub fn timing_failed(kind: Timing, message: &str) {
     let stalls = stalls::measured();
     assert!(
-        kind != Timing::Stability || stalls.has_harmful(),
-        "no stall explains this failure: {message}"
+        stalls.has_harmful(),
+        "no stall explains this failure ({kind:?}): {message}"
     );
     let assertion = format!("{kind:?} at {}", Location::caller());
     let summary: String = message

@@ -1,5 +1,5 @@
-//! Plants faults under `tests/run` and checks that only timing failures are retried,
-//! and failed connections only after a stall.
+//! Plants faults under `tests/run` and checks that only timing failures are retried, and only
+//! after a stall.
 
 use std::ops::RangeInclusive;
 use std::process::Command;
@@ -34,7 +34,15 @@ fn check(attempts: &[&str], code: i32, message: &str) {
 
 #[test]
 #[ignore = "end-to-end test: use tests/run"]
-fn a_timing_failure_is_retried_twice() {
+fn a_missed_bound_is_not_retried_without_a_stall() {
+    for fault in ["downtime", "latency", "coverage"] {
+        check(&[fault], 1, "no stall explains this failure");
+    }
+}
+
+#[test]
+#[ignore = "end-to-end test: use tests/run"]
+fn a_timing_failure_after_a_stall_is_retried_twice() {
     check(&["slow", ""], 0, "Latency at");
     check(&["slow", "slow", "slow"], 1, "timing assertion failed");
 }
@@ -106,11 +114,14 @@ fn fails_as_the_plan_says() {
     let plan = std::fs::read_to_string(&path).unwrap();
     let (faults, later) = plan.split_once('\n').unwrap_or_default();
     std::fs::write(&path, later).unwrap();
-    let slow = || assert_timing!(Latency, false, "planted delay");
     let mut failures = Vec::new();
     let mut turn = None;
     for fault in faults.split_whitespace() {
         match fault {
+            // These measure no stalls, so no real stall can explain them.
+            "downtime" => assert_timing!(Downtime, false),
+            "latency" => assert_timing!(Latency, false),
+            "coverage" => assert_timing!(Coverage, false),
             "slow" => slow(),
             "slow-thread" => std::thread::spawn(slow).join().unwrap(),
             "skip" => ha_tests::guard::skip("needs a printer"),
@@ -128,6 +139,13 @@ fn fails_as_the_plan_says() {
     let are_none = <[_]>::is_empty;
     ha_test_support::assert_failures(failures, Clone::clone, are_none, "planted failure");
     drop(turn);
+}
+
+/// Misses a bound because of a stall.
+fn slow() {
+    ha_test_support::stalls::start();
+    stall();
+    assert_timing!(Latency, false, "planted delay");
 }
 
 /// Suspends this process, as a hypervisor suspends a machine. Returns the span of the stall.

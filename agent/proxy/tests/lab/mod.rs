@@ -288,6 +288,7 @@ impl Lab {
         routes: Arc<Routes>,
         binder: Arc<TestBinder>,
     ) -> Lab {
+        ha_test_support::stalls::start();
         if let Some(network) = NETWORK.get() {
             return (network.start)(settings, routes, binder);
         }

@@ -156,6 +156,7 @@ async fn an_unanswered_call_ends_at_its_deadline_and_holds_nothing_up() {
 
 #[tokio::test]
 async fn a_stopped_peer_is_unreachable_until_it_starts() {
+    ha_test_support::stalls::start();
     let reserved = TcpListener::bind(loopback()).await.expect("a port");
     let at = reserved.local_addr().expect("its address");
     drop(reserved);
@@ -183,6 +184,7 @@ async fn a_stopped_peer_is_unreachable_until_it_starts() {
 /// TCP alone would keep the dead connection for minutes.
 #[tokio::test]
 async fn a_black_holed_connection_is_given_up_and_a_new_one_made() {
+    ha_test_support::stalls::start();
     let cluster = Cluster::new();
     let cable = Cable::to(cluster.serve(loopback()).await).await;
     let (peers, to) = (cluster.channels(), server_at(cable.address));

@@ -308,6 +308,7 @@ pub fn cluster(issuer: &Cluster) -> Vec<Running> {
 
 /// A cluster with an odd number of voters.
 pub fn cluster_of(size: u128, issuer: &Cluster) -> Vec<Running> {
+    ha_test_support::stalls::start();
     let nodes: Vec<Running> = (1..=size).map(|n| Running::start(n, issuer)).collect();
     let config = ClusterConfig {
         bindings_max: 10,

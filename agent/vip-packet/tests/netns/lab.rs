@@ -45,6 +45,7 @@ pub struct Lab(String);
 impl Lab {
     /// Returns `None` without root.
     pub fn new() -> Option<Lab> {
+        ha_test_support::stalls::start();
         static NUMBER: AtomicU32 = AtomicU32::new(0);
         if !ha_test_support::require_namespaces()
             || !ha_test_support::require_programs(&["ping", "sysctl"])
