@@ -120,6 +120,8 @@ fn platform_conditions_are_only_in_the_listed_files() {
 fn targets_whose_tests_do_not_run_have_none() {
     // Each test program takes time to link, so `tests/run` builds none for these.
     let untested = [
+        "agent/manual/",
+        "agent/setup-migrate/",
         "agent/version/",
         "cli/src/main.rs",
         "simulations/src/cluster",
@@ -136,5 +138,20 @@ fn targets_whose_tests_do_not_run_have_none() {
         .filter(|(_, text)| text.contains("#[test]") || text.contains("#[tokio::test"))
         .map(|(path, _)| format!("{path} has tests that never run: move them to a library"))
         .collect();
+    none(complaints);
+}
+
+/// The libraries set `doctest = false`, because rustdoc takes seconds to find no test.
+#[test]
+fn no_comment_has_a_doctest() {
+    let mut complaints = Vec::new();
+    for (path, text) in sources() {
+        let lines = text.lines().map(str::trim);
+        let fences =
+            lines.filter(|line| line.starts_with("/// ```") || line.starts_with("//! ```"));
+        if fences.step_by(2).any(|opening| !opening.ends_with("text")) {
+            complaints.push(format!("{path} has a doctest, which never runs: write a unit test, or mark the block as `text`"));
+        }
+    }
     none(complaints);
 }
