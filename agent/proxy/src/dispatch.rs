@@ -351,10 +351,10 @@ async fn run_steps<C: Connector>(
                 held.trace.enter(worker, entry, backend);
                 held.release_server(entry);
                 let counted = worker.counted_view();
-                let stats = counted.server(server).ok_or(CloseReason::NoServer)?;
-                match stats.pool().try_acquire() {
-                    Some(slot) => held.keep_slot(worker, entry, slot)?,
-                    None => StepResult::SlotTaken,
+                match counted.server(server).map(|s| s.pool().try_acquire()) {
+                    Some(Some(slot)) => held.keep_slot(worker, entry, slot)?,
+                    Some(None) => StepResult::SlotTaken,
+                    None => StepResult::ServerChanged,
                 }
             }
             Step::Wait(request) => {
@@ -524,7 +524,10 @@ async fn slot<C: Connector>(
     held: &mut ServerHold<C::Server>,
 ) -> Result<StepResult, CloseReason> {
     held.release_server(entry);
-    let slot = match acquire(worker, dispatch, &request)? {
+    let Some(acquired) = acquire(worker, dispatch, &request) else {
+        return Ok(StepResult::ServerChanged);
+    };
+    let slot = match acquired {
         Acquired::Now(slot) => slot,
         Acquired::Full => return Ok(StepResult::QueueFull),
         Acquired::Later(turn) => {
@@ -542,16 +545,13 @@ async fn slot<C: Connector>(
     held.keep_slot(worker, entry, slot)
 }
 
-fn acquire(
-    worker: &Worker,
-    dispatch: &Dispatch,
-    request: &QueueRequest,
-) -> Result<Acquired, CloseReason> {
+/// Returns `None` if the requested servers have left the view since the choice.
+fn acquire(worker: &Worker, dispatch: &Dispatch, request: &QueueRequest) -> Option<Acquired> {
     let counted = worker.counted_view();
     match &request.queue {
         Queue::Server(server) => {
-            let stats = counted.server(*server).ok_or(CloseReason::NoServer)?;
-            Ok(stats.pool().acquire(request.longest))
+            let stats = counted.server(*server)?;
+            Some(stats.pool().acquire(request.longest))
         }
         Queue::Backend { except } => {
             let of_backend = dispatch.backend().into_iter().flat_map(|b| &b.servers);
@@ -559,8 +559,8 @@ fn acquire(
                 .filter_map(|s| counted.server(s.id))
                 .map(|stats| stats.pool())
                 .collect();
-            let queue = pools.first().ok_or(CloseReason::NoServer)?.wait_queue();
-            Ok(queue.acquire_any(pools.into_iter(), except.clone()))
+            let queue = pools.first()?.wait_queue();
+            Some(queue.acquire_any(pools.into_iter(), except.clone()))
         }
     }
 }

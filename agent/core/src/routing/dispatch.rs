@@ -11,7 +11,7 @@
 //!
 //! A new client is bound before it connects, so that its concurrent sessions agree. An existing
 //! binding moves only after the connect, so that a port on which no server listens moves nobody.
-//! If the algorithm chooses a server that has a `maxconn`, the session reserves its slot first.
+//! A client that any server could take reserves a limited slot before `Bind`, and skips `Wait`.
 //! `retry` decides what follows a failed connect, and `departure` when a silent server is left.
 //! `job_wait` starts over for a job that has found no server.
 //!
@@ -725,17 +725,18 @@ impl Dispatch {
     /// Uses a slot from the backend's queue. Meanwhile another session may have bound the client,
     /// or its sticky server may have recovered. That server then takes precedence.
     fn got_any(&mut self, server: ServerId, ctx: &mut DispatchContext<'_>) -> Step {
-        let Some(backend) = self.route.as_ref().map(|r| r.backend.clone()) else {
-            return Step::GiveUp(CloseReason::Internal);
+        // The server may have been added while the session was queued, so the route is renewed.
+        let backend = self.backend_in(ctx.view);
+        let Some(backend) = backend.filter(|b| self.pin(ctx.view, b).is_none()) else {
+            return self.choose(ctx);
         };
         let Some(i) = backend.servers.iter().position(|s| s.id == server) else {
-            return Step::GiveUp(CloseReason::Internal);
-        };
-        self.slot = Some(server);
-        let pinned = |b: &BackendView| self.pin(ctx.view, b).is_some();
-        if self.backend_in(ctx.view).is_some_and(pinned) {
             return self.choose(ctx);
+        };
+        if let Some(route) = &mut self.route {
+            route.backend = backend.clone();
         }
+        self.slot = Some(server);
         let own = self.sticky_server(ctx.view, ctx.now);
         match own.filter(|own| !(self.diverted && self.is_avoided(own))) {
             None => self.go_to(i, false, ctx),
@@ -763,10 +764,9 @@ impl Dispatch {
     }
 
     /// The backend of the current attempt, as it is in `view`.
-    fn backend_in<'v>(&self, view: &'v View) -> Option<&'v BackendView> {
+    fn backend_in<'v>(&self, view: &'v View) -> Option<&'v Arc<BackendView>> {
         let name = &self.backend()?.name;
-        let found = view.routes.backends.iter().find(|b| b.name == *name);
-        found.map(AsRef::as_ref)
+        view.routes.backends.iter().find(|b| b.name == *name)
     }
 }
 

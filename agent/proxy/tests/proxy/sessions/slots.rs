@@ -175,6 +175,19 @@ async fn queues_are_limited_by_timeout_and_maxqueue() {
 }
 
 #[tokio::test]
+async fn an_added_server_serves_the_backend_queue() {
+    let mut b = two().await;
+    let added = b.servers.remove(1);
+    let (lab, at) = Lab::tcp(2, b).await;
+    let _first = connect_named(at, 'a').await;
+    let mut second = connect(at).await;
+    let is_queued = || lab.proxy.counters().backends["b"].queued_for_any == 1;
+    until("it waits", is_queued).await;
+    lab.change(|_, b| b.servers.push(added.clone()));
+    assert_eq!(name_of(&mut second).await, 'b');
+}
+
+#[tokio::test]
 async fn a_recovered_server_serves_the_backend_queue() {
     let mut b = two().await;
     b.servers[1].up = false;
