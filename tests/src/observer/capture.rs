@@ -171,6 +171,7 @@ fn record(log: &mut Log, sign: packet::Sign, continues: bool, at: Duration) {
         mac: sign.mac,
         phase,
         first: at,
+        first_traffic: (!sign.claim).then_some(at),
         last: at,
         signs: 1,
         claims: u64::from(sign.claim),

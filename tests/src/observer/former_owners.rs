@@ -126,6 +126,7 @@ mod tests {
             mac: [node; 6],
             phase: 0,
             first: Duration::from_secs(second),
+            first_traffic: None,
             last: Duration::from_secs(second),
             signs: 1,
             claims: 0,

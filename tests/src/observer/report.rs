@@ -16,6 +16,8 @@ pub struct Reign {
     pub phase: usize,
     /// Wall-clock time of the first sign.
     pub first: Duration,
+    /// Wall-clock time of the first sign that was neither ARP nor a neighbour advertisement.
+    pub first_traffic: Option<Duration>,
     /// Wall-clock time of the last sign.
     pub last: Duration,
     pub signs: u64,
@@ -27,7 +29,8 @@ pub struct Reign {
 }
 
 impl Reign {
-    pub(super) const fn extend(&mut self, later: &Reign) {
+    pub(super) fn extend(&mut self, later: &Reign) {
+        self.first_traffic = self.first_traffic.or(later.first_traffic);
         self.last = later.last;
         self.signs += later.signs;
         self.claims += later.claims;
@@ -87,6 +90,14 @@ impl Report {
         changes
             .map(|pair| pair[1].first.saturating_sub(pair[0].last))
             .collect()
+    }
+
+    /// The time from the previous owner's last sign to the current owner's first IP packet. Clients
+    /// wait for that packet, which can come well after the announcement.
+    pub fn last_downtime(&self, address: IpAddr) -> Option<Duration> {
+        let mut pairs = self.of(address).windows(2);
+        let change = pairs.rfind(|pair| pair[0].mac != pair[1].mac)?;
+        Some(change[1].first_traffic?.saturating_sub(change[0].last))
     }
 
     /// The split brains: pairs in which one machine answered again after the other, in one phase.
@@ -292,6 +303,7 @@ mod tests {
             mac: [2, 0x77, 0, 0, 1, number],
             phase,
             first: Duration::from_millis(first),
+            first_traffic: None,
             last: Duration::from_millis(last),
             signs: 1,
             claims: 1,

@@ -40,8 +40,8 @@ fn lose_owner(run: &mut Watched, name: &str, is_power: bool) -> u64 {
     let (new, client) = run.taken_over(old, at);
     let reported = report_after(&run.cluster, before, "holder");
     let vip = run.cluster.address().ip();
-    let silences = run.observer.report().silences(vip);
-    let seen = silences.last().expect("the address changed hands");
+    let seen = run.observer.report().last_downtime(vip);
+    let seen = seen.expect("the new owner has answered");
     let seen = u64::try_from(seen.as_millis()).expect("it was short");
     let text = |key: &str| reported[key].as_str().unwrap_or_default().to_owned();
     let names = (format!("node-{old}"), format!("node-{new}"));
