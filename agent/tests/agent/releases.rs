@@ -7,7 +7,7 @@ mod fixture;
 mod migration;
 
 use fixture::Fixture;
-use ha_core::model::{AdminState, Balance, StickyPolicy, SyslogFraming};
+use ha_core::model::{AdminState, Balance, OnDown, OnMove, StickyPolicy, SyslogFraming};
 use ha_core::state::trust::Access;
 use ha_core::state::{ClusterState, Facts};
 use ha_trust::keyring::Keyring;
@@ -88,6 +88,31 @@ fn release_0_5_0_opens_whole() {
         assert_eq!(rebalancing.order.idle, Duration::from_secs(3600));
         let services = facts.availability.keys().map(|service| &service.name);
         assert_eq!(services.collect::<Vec<_>>(), ["churn", "print", "web"]);
+    }
+}
+
+#[test]
+#[ignore = "needs tar and xz: use tests/run"]
+fn release_0_6_0_opens_whole() {
+    opens_whole(Fixture::v0_6_0);
+    audit_log_is_reproduced(&Fixture::v0_6_0());
+    // The data of record version 5, from the backup, a snapshot and a Raft log.
+    let fixture = Fixture::v0_6_0();
+    let stored = [2, 3].map(|node| fixture.open(node).state.facts);
+    for facts in stored.into_iter().chain([fixture.backup().facts.into()]) {
+        assert_eq!(facts.active_version.0, 5);
+        let config = &facts.config;
+        assert_eq!(config.on_move, OnMove::Reset);
+        let archive = &config.backends[5];
+        assert_eq!(archive.on_down, OnDown::Finish);
+        let check = archive.check.as_ref().unwrap();
+        assert_eq!(check.connect_timeout, Some(Duration::from_millis(700)));
+        let routing = &config.virtual_ips[1].routing;
+        assert!(routing.routed);
+        assert_eq!(routing.follow_within, Some(Duration::from_secs(40)));
+        assert_eq!(config.owner_probe.as_ref().unwrap().port, 7439);
+        assert_eq!(config.backup.as_ref().unwrap().keep, 3);
+        assert_eq!(config.directory.as_ref().unwrap().domain, "example.org");
     }
 }
 

@@ -21,7 +21,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Instant;
 
-const LATEST_RELEASE: &str = "0.5.0";
+const LATEST_RELEASE: &str = "0.6.0";
 /// New sticky clients per step.
 const CLIENTS: u32 = 20;
 
@@ -197,7 +197,10 @@ fn three_nodes_upgrade_roll_back_and_upgrade_under_traffic() {
     // `finish` fails if two nodes ever answered for the VIP.
     let mut seen = upgrade.run.finish();
     // Releases up to 0.5.0 can close their fence before the reset of a connection has left. Such a
-    // connection counts as reset. The current program must send every reset.
+    // connection counts as reset. Later programs must send every reset.
+    if initial >= 5 {
+        upgrade.handovers_of_release.clear();
+    }
     for handover in &upgrade.handovers_of_release {
         for attempt in &mut seen.history.attempts {
             let was_open = attempt.started < handover.end && handover.start < attempt.ended;

@@ -38,6 +38,10 @@ impl Fixture {
         Fixture::unpack("0.5.0", "127.31.5")
     }
 
+    pub fn v0_6_0() -> Fixture {
+        Fixture::unpack("0.6.0", "127.31.6")
+    }
+
     fn unpack(release: &str, net: &'static str) -> Fixture {
         let dir = tempfile::tempdir().unwrap();
         let archive = format!(
