@@ -2,6 +2,8 @@
 # Runs the steps of the scripts in this directory, and prints their results as a table.
 
 logs=$(mktemp -d)
+# One command for each failed step, which repeats it.
+touch "$logs/failed-steps"
 # A script that is a step of another adds to the lists of that one.
 export HA_TEST_FAILURES=${HA_TEST_FAILURES:-$logs/failures}
 export HA_TEST_TIMES=${HA_TEST_TIMES:-$logs/test-times}
@@ -18,6 +20,8 @@ stolen_before=$(stolen)
 # Runs a command and records its result. A failure does not stop the later steps.
 step() {
     local result=ok wall user system TIMEFORMAT='%0R %0U %0S' times=$logs/time.$BASHPID
+    local -x HA_TEST_FAILED_NAMES=$logs/names.$BASHPID
+    : >"$HA_TEST_FAILED_NAMES"
     printf '\n== %s (%s)\n' "$*" "$(date +%T)"
     # The subshell keeps the processor time of a lane that ends meanwhile out of this step.
     (time "$@" 2>&3 4>&-) 3>&2 2>"$times" || result=FAILED
@@ -26,6 +30,10 @@ step() {
     read -r wall user system < <(tail -n 1 "$times" | grep -xE '[0-9 ]+' || echo 0 0 0)
     printf '%-6s %6d %6d  %s\n' "$result" "$wall" $((user + system)) "${mark:-}$*" |
         tee -a "$logs/results" >&4
+    [ $result = ok ] && return
+    printf 'HA_TEST_ONLY=%q step %s\n' "$(paste -sd' ' "$HA_TEST_FAILED_NAMES")" "$(printf '%q ' "$@")" \
+        >>"$logs/failed-steps"
+    return 1
 }
 
 # Runs a function with steps in the background, on the processor time that the others leave idle.
@@ -48,7 +56,9 @@ finish_lanes() {
     lanes=()
     for log in "$logs"/*.log; do
         cat "$log"
-        [ -e "${log%.log}.ended" ] || echo "FAILED: the lane $(basename "$log" .log) was cut short" >>"$logs/results"
+        [ ! -e "${log%.log}.ended" ] || continue
+        echo "FAILED: the lane $(basename "$log" .log) was cut short" >>"$logs/results"
+        basename "$log" .log >>"$logs/failed-steps"
     done
 }
 
@@ -57,7 +67,7 @@ finish() {
     local times=${CARGO_TARGET_DIR:-target}/test-times.txt
     if [ -s "$HA_TEST_TIMES" ]; then
         sort -rn "$HA_TEST_TIMES" >"$times"
-        printf '\n== the slowest tests; %s lists every test that nextest ran\n%s\n' "$times" "$(head -n 15 "$times")"
+        printf '\n== the tests with the most processor time; %s lists every test that nextest ran\n%s\n' "$times" "$(head -n 15 "$times")"
     fi
     [ ! -s "$HA_TEST_FAILURES" ] || printf '\n== failed tests\n%s\n' "$(cat "$HA_TEST_FAILURES")"
     printf '\n== results after %d s; the hypervisor withheld %d s of processor time\n' \
@@ -74,6 +84,13 @@ check_scripts() {
 
 # A separate directory keeps the lints from blocking the builds of the tests.
 lint() { CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-target}/lints "$@"; }
+
+# Runs the tests of one tier: tier run|full --end-to-end|--simulation
+tier() { tests/run "$2" --filterset "$(.ci/tier "$1")"; }
+
+build_for_wine() { packaging/windows/cargo build --quiet --profile=wine --bins --test=windows; }
+
+build_simulation() { cargo build --quiet --workspace --bin ha-simulations --examples; }
 
 # The summary names a failed sweep, because the log may be cut.
 simulate() {

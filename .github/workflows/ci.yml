@@ -5,12 +5,16 @@ on:
   pull_request:
   workflow_dispatch:
   workflow_call:
+    inputs:
+      part:
+        description: A part of .ci/full, to run in place of .ci/run
+        type: string
 permissions:
   contents: read
 jobs:
   check:
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
+    timeout-minutes: ${{ inputs.part && 360 || 180 }}
     # The tests need Debian's packages, and create network namespaces as root.
     container:
       image: rust:1.95-bookworm
@@ -33,12 +37,18 @@ jobs:
       # In a privileged container, the host's AppArmor profiles attach to programs by path, and deny
       # them the tests' directories. These copies come first on PATH, and match no profile.
       - run: cp /usr/sbin/rsyslogd /usr/bin/tcpdump /usr/local/sbin
-      - run: .ci/evidence check 'The lints and tests pass' .ci/run --all
+      - run: .ci/evidence check 'The lints and tests pass' .ci/run
+        if: ${{ !inputs.part }}
+      - run: .ci/evidence check "The part $PART of the full run passes" .ci/full "$PART"
+        if: ${{ inputs.part }}
+        env:
+          PART: ${{ inputs.part }}
       # This check needs the internet, and a new advisory can fail it without any change. A crate
       # that only lost its maintainer must not block a release.
       - run: .ci/evidence check 'No dependency has a known vulnerability' cargo deny check advisories --warn unmaintained
-        if: ${{ !cancelled() }}
+        if: ${{ !cancelled() && !inputs.part }}
       - if: always()
         uses: ./.github/actions/evidence
         with:
           status: ${{ job.status }}
+          os: linux-${{ inputs.part || 'run' }}

@@ -13,6 +13,9 @@ jobs:
   ci:
     needs: check-tag
     uses: ./.github/workflows/ci.yml
+  full:
+    needs: check-tag
+    uses: ./.github/workflows/full.yml
   windows:
     needs: check-tag
     uses: ./.github/workflows/windows.yml
@@ -20,7 +23,7 @@ jobs:
       NPCAP_OEM_USERNAME: ${{ secrets.NPCAP_OEM_USERNAME }}
       NPCAP_OEM_PASSWORD: ${{ secrets.NPCAP_OEM_PASSWORD }}
   publish:
-    needs: [ci, windows]
+    needs: [ci, full, windows]
     runs-on: ubuntu-24.04
     permissions:
       contents: write

@@ -6,19 +6,53 @@
 
 report=$(mktemp -d)
 trap 'rm -rf "$report"' EXIT
-touch "$report"/{counts,failed,output,skipped,skips,times,timing.1,timing.2}
+touch "$report"/{counts,failed,names,output,skipped,skips,times,timing.1,timing.2}
 export HA_TEST_SKIPS=$report/skips HA_TEST_RETRIES=$report/timing.1
+# These are the caller's settings. A test that starts tests/run itself must not inherit them.
+all_times=${HA_TEST_TIMES:-/dev/null}
+failed_names=${HA_TEST_FAILED_NAMES:-/dev/null}
+read -ra only <<<"${HA_TEST_ONLY:-}"
+unset HA_TEST_FAILED_NAMES HA_TEST_ONLY
+export HA_TEST_TIMES=$report/times HA_TEST_LIBRARY_PATH=${LD_LIBRARY_PATH:-}
 
-# The command without the long list of tests to leave out.
-abridged() { sed -E 's/( --)?( --skip [a-z0-9_]+)+$//' <<<"$*"; }
+# The command without its long lists of tests.
+abridged() { sed -E 's/ --skip [a-z0-9_]+//g; s/(--filterset .{60}).+/\1.../' <<<"$*"; }
 
 # Runs a test runner. Set `is_retry` for a test that has been counted before.
 run() {
     local began=$SECONDS
     : >"$HA_TEST_SKIPS"
+    if [[ ${only[*]} && -z ${is_retry:-} ]]; then
+        [[ " $* " == *" -- "* ]] || set -- "$@" --
+        set -- "$@" --exact "${only[@]}"
+    fi
     CARGO_TERM_COLOR=never "$@" </dev/null 2>&1 | tee "$report/output" | correct "$@" ||
-        note_failure "$@"
+        { name_failed_tests $? >>"$report/names"; note_failure "$@"; }
+    [[ ${is_retry:-} ]] || require_selected_tests
     echo "-- $((SECONDS - began)) s: $(abridged "$@")"
+}
+
+# A failed test that has been renamed since must not look repaired.
+require_selected_tests() {
+    local name
+    for name in "${only[@]}"; do
+        grep -qaE "^ +[A-Z].*\[.* $name\$|^test $name .*\.\.\. (ok|FAILED)" "$report/output" && continue
+        echo "the test $name did not run" >>"$report/failed"
+        echo '?' >>"$report/names"
+    done
+}
+
+# Prints the tests for which a runner has exited with this code. It prints `?` if they are not the
+# whole failure, as after a build error, a time limit or the crash of a test program.
+name_failed_tests() {
+    case $1 in
+        100)
+            sed -nE '/^ +Summary \[/,$ s/^ +[A-Z][A-Z0-9 +-]+ \[.* ([^ ]+)$/\1/p' "$report/output"
+            ;;
+        101)
+            sed -nE 's/^test ([^ ]+) .*\.\.\. FAILED$/\1/p; s/.*process didn.t exit successfully.*/?/p' "$report/output"
+            ;;
+    esac | grep . || echo '?'
 }
 
 # Records a failed runner and its first panics. CI repeats HA_TEST_FAILURES at the end of its log.
@@ -34,14 +68,13 @@ note_failure() {
 correct() {
     local line passed=0 failed=0 skipped=0 summary='^test result: '
     local libtest_pass='^test ([^ ]+) .*\.\.\. ok$'
-    local nextest_pass='^ +PASS \[ *([0-9]+\.[0-9])[0-9]*s\] .* ([^ ]+) ([^ ]+)$'
+    local nextest_pass='^ +PASS \[.* ([^ ]+)$'
     [[ ${2:-} != nextest ]] || summary='^ +Summary \['
     while IFS= read -r line || [[ $line ]]; do
         if [[ $line =~ $libtest_pass ]] && was_skipped "${BASH_REMATCH[1]}"; then
             line=${line%ok}skipped skipped=$((skipped + 1))
-        elif [[ $line =~ $nextest_pass ]]; then
-            printf '%6s s  %s %s\n' "${BASH_REMATCH[@]:1}" >>"$report/times"
-            if was_skipped "${BASH_REMATCH[3]}"; then line=${line/PASS/SKIP} skipped=$((skipped + 1)); fi
+        elif [[ $line =~ $nextest_pass ]] && was_skipped "${BASH_REMATCH[1]}"; then
+            line=${line/PASS/SKIP} skipped=$((skipped + 1))
         elif [[ $line =~ $summary ]]; then
             local claimed
             claimed=$(count "$line" passed)
@@ -71,8 +104,12 @@ section() { [[ -z $2 ]] || printf '\n== %s\n%s\n' "$1" "$2"; }
 
 # Prints the verdict, and fails if a runner has failed. The argument says what did not run.
 summarise() {
-    cat "$report/times" >>"${HA_TEST_TIMES:-/dev/null}"
-    section 'slowest tests' "$(sort -rn "$report/times" | sed 15q)"
+    local times
+    # Bash also writes a line about a test that a signal has ended.
+    times=$(awk '/^[0-9]/ { printf "%6.1f s cpu %6.1f s wall  %s %s\n", $1 + $2, $3, $4, $5 }' "$report/times" |
+        tee -a "$all_times" | sort -rn | sed -n 1,15p)
+    grep -qx '?' "$report/names" || sort -u "$report/names" >>"$failed_names"
+    section 'the tests with the most processor time' "$times"
     section 'skipped, by reason' "$(sort "$report/skipped" | uniq -c)"
     section 'retried timing assertions' "$(cut -f3- "$report"/timing.*)"
     section 'left out' "$1"

@@ -92,13 +92,23 @@ fn planted_bugs_are_found() {
     // The module `direct` has the bugs of direct mode.
     let quick = |bug: &&planted::Bug| !bug.is_slow && bug.theme != Theme::Direct;
     for bug in planted::ALL.iter().filter(quick) {
-        let found = (0..SEEDS).find(|seed| {
-            run(bug.run(*seed, 30 * SECONDS))
-                .violation
-                .is_some_and(|v| bug.is_found_by(&v))
-        });
-        assert!(found.is_some(), "{} escaped {SEEDS} seeds", bug.word);
+        assert_found(bug);
     }
+}
+
+#[test]
+#[ignore = "takes minutes: use tests/run --simulation"]
+fn a_planted_split_brain_is_found() {
+    let bug = planted::ALL.iter().find(|bug| bug.word == "lease-too-long");
+    assert_found(bug.expect("the table has this bug"));
+}
+
+fn assert_found(bug: &planted::Bug) {
+    let is_found = (0..SEEDS).any(|seed| {
+        let violation = run(bug.run(seed, 30 * SECONDS)).violation;
+        violation.is_some_and(|v| bug.is_found_by(&v))
+    });
+    assert!(is_found, "{} escaped {SEEDS} seeds", bug.word);
 }
 
 /// Nodes are upgraded and downgraded during faults.

@@ -20,7 +20,7 @@ fn a_job_waits_for_paper_in_kernel_mode() {
 }
 
 #[test]
-#[ignore = "too slow for CI: the printer is without paper for two minutes"]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_job_waits_for_paper_in_packet_mode() {
     run_out_of_paper("packet", Duration::from_secs(90));
 }

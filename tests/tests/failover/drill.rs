@@ -97,7 +97,7 @@ fn a_drill_passes_and_restores_the_owner_also_when_interrupted() {
 }
 
 #[test]
-#[ignore = "too slow for CI: repeats the previous test in packet mode"]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_drill_passes_in_packet_mode() {
     require_root!();
     complete_and_interrupted(Plan {
@@ -169,7 +169,7 @@ fn a_drill_reports_a_double_answer_and_refuses_a_weak_cluster() {
 }
 
 #[test]
-#[ignore = "too slow for CI: the maintenance lock takes 30 s to expire"]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_leader_restores_the_owner_after_an_abandoned_drill() {
     require_root!();
     let cluster = Cluster::start(Plan::beside_others());
@@ -188,7 +188,7 @@ fn the_leader_restores_the_owner_after_an_abandoned_drill() {
 
 /// The unit's sandbox must allow the suspension and the query of the restart policy.
 #[test]
-#[ignore = "too slow for CI: boots three machines"]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_drill_passes_under_the_packaged_systemd_unit() {
     require_root!(
         "strip",

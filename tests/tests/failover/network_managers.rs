@@ -14,7 +14,7 @@ use ha_tests::system::System as _;
 const NODES: [u8; 3] = [1, 2, 3];
 
 #[test]
-#[ignore = "too slow for CI: a further combination"]
+#[ignore = "end-to-end test: use tests/run"]
 fn clientip_survives_a_networkd_restart_in_ipv4() {
     survives(Mode::ClientIp, Change::RestartNetworkd, Family::Four);
 }
@@ -26,13 +26,13 @@ fn clientip_survives_a_networkd_restart_in_ipv6() {
 }
 
 #[test]
-#[ignore = "too slow for CI: a further combination"]
+#[ignore = "end-to-end test: use tests/run"]
 fn clientip_survives_nmcli_reapply_in_ipv4() {
     survives(Mode::ClientIp, Change::Reapply, Family::Four);
 }
 
 #[test]
-#[ignore = "too slow for CI: a further combination"]
+#[ignore = "end-to-end test: use tests/run"]
 fn clientip_survives_nmcli_reapply_in_ipv6() {
     survives(Mode::ClientIp, Change::Reapply, Family::Six);
 }
@@ -44,7 +44,7 @@ fn clientip_survives_nmcli_up_in_ipv4() {
 }
 
 #[test]
-#[ignore = "too slow for CI: a further combination"]
+#[ignore = "end-to-end test: use tests/run"]
 fn clientip_survives_nmcli_up_in_ipv6() {
     survives(Mode::ClientIp, Change::ConnectionUp, Family::Six);
 }
@@ -56,31 +56,31 @@ fn direct_survives_a_networkd_restart_in_ipv4() {
 }
 
 #[test]
-#[ignore = "too slow for CI: a further combination"]
+#[ignore = "end-to-end test: use tests/run"]
 fn direct_survives_a_networkd_restart_in_ipv6() {
     survives(Mode::Direct, Change::RestartNetworkd, Family::Six);
 }
 
 #[test]
-#[ignore = "too slow for CI: a further combination"]
+#[ignore = "end-to-end test: use tests/run"]
 fn direct_survives_nmcli_reapply_in_ipv4() {
     survives(Mode::Direct, Change::Reapply, Family::Four);
 }
 
 #[test]
-#[ignore = "too slow for CI: a further combination"]
+#[ignore = "end-to-end test: use tests/run"]
 fn direct_survives_nmcli_reapply_in_ipv6() {
     survives(Mode::Direct, Change::Reapply, Family::Six);
 }
 
 #[test]
-#[ignore = "too slow for CI: a further combination"]
+#[ignore = "end-to-end test: use tests/run"]
 fn direct_survives_nmcli_up_in_ipv4() {
     survives(Mode::Direct, Change::ConnectionUp, Family::Four);
 }
 
 #[test]
-#[ignore = "too slow for CI: a further combination"]
+#[ignore = "end-to-end test: use tests/run"]
 fn direct_survives_nmcli_up_in_ipv6() {
     survives(Mode::Direct, Change::ConnectionUp, Family::Six);
 }

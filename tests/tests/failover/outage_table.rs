@@ -82,14 +82,14 @@ fn floating() {
 }
 
 #[test]
-#[ignore = "too slow for CI: repeats the table with the proxy"]
+#[ignore = "end-to-end test: use tests/run"]
 fn proxy_with_every_fault() {
     require_root!();
     run(Mode::Proxy);
 }
 
 #[test]
-#[ignore = "too slow for CI: repeats the table in packet mode"]
+#[ignore = "end-to-end test: use tests/run"]
 fn packet_mode_with_every_fault() {
     require_root!();
     run(Mode::Packet);

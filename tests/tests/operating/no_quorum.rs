@@ -44,7 +44,7 @@ fn an_isolated_node_reports_quorum_loss_in_every_reply() {
 
 /// The tests of `ha-api` cover the same case without the web UI.
 #[test]
-#[ignore = "too slow for CI: waits for the voters to shrink"]
+#[ignore = "end-to-end test: use tests/run"]
 fn both_survivors_name_the_only_voter_although_one_has_an_old_membership() {
     require_root!("curl");
     let web = "web = { listen = \"127.0.0.1:8404\", plain = [\"127.0.0.1\"] }\n";

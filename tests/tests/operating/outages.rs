@@ -7,7 +7,7 @@
 use ha_tests::require_root;
 
 #[test]
-#[ignore = "too slow for CI: it needs the whole machine for five minutes"]
+#[ignore = "end-to-end test: use tests/run"]
 fn every_report_agrees_with_what_clients_experience() {
     require_root!("nginx", "openssl", "curl", "rsyslogd", "aiosmtpd");
     ha_tests::acceptance::outages(&std::env::var("HA_FAULT").unwrap_or_default());

@@ -197,7 +197,7 @@ fn a_survivor_reports_refuses_changes_and_stores_its_sticky_sessions_later() {
 }
 
 #[test]
-#[ignore = "too slow for CI: repeats the test above with more nodes"]
+#[ignore = "end-to-end test: use tests/run"]
 fn larger_clusters_report_their_survivor_on_every_node() {
     require_root!("curl", "openssl", "rsyslogd");
     lose_quorum_and_regain_it(3, &[1, 2]);

@@ -1,4 +1,4 @@
-//! Builds each supported site and checks the vendor's requirements. The ignored test verifies that
+//! Builds each supported site and checks the vendor's requirements. The last test verifies that
 //! each planted fault fails exactly one requirement.
 
 use ha_tests::acceptance::{TOO_SLOW, Verdict, all, judge, run};
@@ -17,7 +17,7 @@ fn is_as_its_paper_asks(site: &str) {
 }
 
 #[test]
-#[ignore = "too slow for CI: CI runs this site under wine"]
+#[ignore = "end-to-end test: use tests/run"]
 fn dispatcher_suite_meets_the_vendor_requirements() {
     require_root!("nginx", "openssl", "curl");
     is_as_its_paper_asks("dispatcher");
@@ -38,7 +38,7 @@ fn imagenow_meets_the_vendor_requirements() {
 }
 
 #[test]
-#[ignore = "too slow for CI: builds a whole site for each planted fault"]
+#[ignore = "end-to-end test: use tests/run"]
 fn each_breach_turns_its_own_row_red() {
     require_root!("nginx", "openssl", "curl");
     let requirements = all();

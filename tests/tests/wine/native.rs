@@ -28,7 +28,7 @@ const EXPIRY_DELAY_MAX: Duration = Duration::from_secs(1);
 const NEVER: Duration = Duration::MAX;
 
 #[test]
-#[ignore = "too slow for CI: repeats the site in native mode"]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_dispatcher_site_fails_over_without_npcap() {
     if !guard::ready(&["nginx", "openssl", "curl"]) || !is_ready() {
         return;

@@ -49,7 +49,7 @@ fn refusals_alerts_actions_the_web_ui_and_the_drill_work() {
 }
 
 #[test]
-#[ignore = "too slow for CI: it runs nine failovers under wine"]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_whole_drill_passes_unless_both_fences_are_late() {
     if !is_ready() {
         return;

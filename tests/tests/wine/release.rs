@@ -50,7 +50,7 @@ fn a_release_without_its_programs_writes_nothing() {
 }
 
 #[test]
-#[ignore = "too slow for CI: it compresses four packages"]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_release_has_four_packages_and_their_checksums() {
     let [binaries, output] = [(); 2].map(|()| tempfile::tempdir().unwrap());
     for name in ["ha-agent", "ha-cli"] {

@@ -135,7 +135,7 @@ fn drill(browser: &Browser) {
 }
 
 #[test]
-#[ignore = "too slow for CI: it boots three machines, and runs a whole drill"]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_guide_leads_to_a_passed_drill_and_a_received_alert() {
     require_root!("chromium", "chromedriver", "curl", "aiosmtpd");
     let dir = tempfile::tempdir().expect("a directory");

@@ -121,7 +121,7 @@ fn an_operator_rebalances_after_return() {
 }
 
 #[test]
-#[ignore = "too slow for CI: it creates 50,000 sticky sessions"]
+#[ignore = "end-to-end test: use tests/run"]
 fn fifty_thousand_devices_are_rebalanced_without_losing_the_lease() {
     require_root!();
     let cluster = Cluster::start(Plan::beside_others());

@@ -230,7 +230,7 @@ fn the_pages_follow_the_cluster_into_an_outage() {
 }
 
 #[test]
-#[ignore = "too slow for CI: it inspects 19 pages at two widths"]
+#[ignore = "end-to-end test: use tests/run"]
 fn the_remaining_pages_are_usable_in_an_outage() {
     require_root!("chromium", "chromedriver", "curl");
     let mut cluster = Cluster::start(plan());

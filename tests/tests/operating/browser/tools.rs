@@ -78,7 +78,7 @@ fn use_tunnel(ui: &mut WebUi, cluster: &Cluster) -> Process {
 }
 
 #[test]
-#[ignore = "too slow for CI: it runs a drill and a restore in a browser"]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_drill_outlives_its_agent_and_a_downloaded_backup_restores_the_cluster() {
     require_root!("chromium", "chromedriver", "curl");
     let mut cluster = Cluster::start(supervised(Plan::beside_others()));
@@ -207,7 +207,7 @@ fn a_drill_outlives_its_agent_and_a_downloaded_backup_restores_the_cluster() {
 }
 
 #[test]
-#[ignore = "too slow for CI: nine steps, and a maintenance lock that takes 30 s to expire"]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_whole_drill_passes_and_one_whose_browser_sleeps_does_not_resume() {
     require_root!("chromium", "chromedriver", "curl");
     let mut cluster = Cluster::start(supervised(Plan::beside_others()));

@@ -77,7 +77,7 @@ fn new_cli(cluster: &Cluster, node: u8, words: &[&str]) -> Result<String, String
 }
 
 #[test]
-#[ignore = "too slow for CI: builds 0.2.0 and waits a minute for the activation"]
+#[ignore = "end-to-end test: use tests/run"]
 fn a_downgrade_works_until_the_new_version_is_active() {
     require_root!();
     let Some(release) = release_dir("0.2.0") else {

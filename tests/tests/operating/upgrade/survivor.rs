@@ -6,7 +6,7 @@ use ha_tests::survivor::faults::{self, Fault};
 use ha_tests::survivor::{BOUND, plan};
 
 #[test]
-#[ignore = "too slow for CI: twelve faults take two minutes"]
+#[ignore = "end-to-end test: use tests/run"]
 fn no_fault_gives_two_owners_during_an_upgrade_or_after_its_rollback() {
     require_root!();
     let Some(release) = release_dir(&super::initial_release()) else {
