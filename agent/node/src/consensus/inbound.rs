@@ -1,6 +1,6 @@
 //! Handles Raft and lease requests from peers, including the guard on inbound votes.
 
-use super::convert::{AppendResponse, RecordConvert};
+use super::convert::RecordConvert;
 use super::types::{Runtime, Snapshot, SnapshotMeta, Types, Vote};
 use super::validate::Validate;
 use super::{Consensus, SharedGrant};
@@ -11,7 +11,7 @@ use ha_core::control::carry_over;
 use ha_core::control::lease::{Ballot, Lease, ReleaseOutcome, VoteDecision};
 use ha_format::lease::Released;
 use openraft::async_runtime::watch::WatchReceiver as _;
-use openraft::raft::{AppendEntriesRequest, SnapshotResponse, VoteRequest};
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest};
 use std::cmp::Ordering;
 use std::fmt::Display;
 use std::io;
@@ -30,12 +30,13 @@ impl<R: Runtime> Consensus<R> {
                 let mut request: AppendEntriesRequest<Types<R>> =
                     self.decode_request(from, call, body)?;
                 if let Some(higher) = self.higher_vote(&request.vote) {
-                    return self.encode_reply(from, &AppendResponse::HigherVote(higher));
+                    let known = AppendEntriesResponse::<Types<R>>::HigherVote(higher);
+                    return self.encode_reply(from, &known);
                 }
                 self.history.admit_leader(&request.vote)?;
                 self.clamp_commit(&mut request);
-                let result = self.raft.append_entries(request).await.map_err(declined)?;
-                self.encode_reply(from, &AppendResponse::from(result))
+                let result = self.raft.append_entries(request).await;
+                self.encode_reply(from, &result.map_err(declined)?)
             }
             Call::TransferLeader => {
                 let result = self
@@ -151,12 +152,7 @@ impl<R: Runtime> Consensus<R> {
             Ballot::Vote => Call::Vote,
             Ballot::PreVote => Call::PreVote,
         };
-        let mut request: VoteRequest<Types<R>> = self.decode_request(from, call, body)?;
-        if let Some(leader) = &mut request.leadership_transfer_from {
-            // A term has one leader. Openraft honours the transfer only if the terms match too.
-            let known = self.raft.metrics().borrow_watched().vote;
-            leader.leader_id.voted_for = known.leader_id.voted_for;
-        }
+        let request: VoteRequest<Types<R>> = self.decode_request(from, call, body)?;
         let last = request.last_log_id.as_ref().map_or(0, |l| l.index);
         if self.acknowledged.ends_early(from, last) {
             let why = "the candidate has lost Raft log entries that it acknowledged";

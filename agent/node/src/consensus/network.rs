@@ -2,7 +2,7 @@
 
 use super::SharedGrant;
 use super::ack_tracker::AckTracker;
-use super::convert::{AppendResponse, RecordConvert};
+use super::convert::RecordConvert;
 use super::peer_addresses::PeerAddresses;
 use super::revert_guard::HistoryGuard;
 use super::terms::TermGuard;
@@ -18,7 +18,7 @@ use ha_format::RecordError;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::RPCOption;
 use openraft::raft::{
-    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::LogIdOf;
@@ -164,37 +164,29 @@ impl<R: Runtime> Peer<R> {
         RPCError::Network(NetworkError::new(&why))
     }
 
-    /// Converts the response to `rpc`. An impossible one would be fatal to openraft.
+    /// Rejects an impossible response, which would be fatal to openraft.
     ///
     /// # Errors
     /// The peer acknowledges an entry that was not sent, or reports a conflict before the first
     /// entry.
-    fn append_result(
+    fn check_response(
         &self,
         rpc: &AppendEntriesRequest<Types<R>>,
-        response: AppendResponse,
-    ) -> Result<AppendResult<Types<R>>, RPCError<Types<R>>> {
-        let previous = rpc.prev_log_id;
-        let mut sent = rpc.entries.iter().map(|entry| entry.log_id);
-        let result = match response {
-            AppendResponse::Success => Ok(sent.next_back().or(previous)),
-            AppendResponse::Partial(has) => {
-                if has != previous && !sent.any(|id| Some(id) == has) {
-                    let why = InvalidMessage::NotSent(has.map_or(0, |id| id.index));
-                    return Err(self.reject(Call::AppendEntries, why));
-                }
-                Ok(has)
+        response: &AppendEntriesResponse<Types<R>>,
+    ) -> Result<(), RPCError<Types<R>>> {
+        let why = match response {
+            AppendEntriesResponse::PartialSuccess(has)
+                if *has != rpc.prev_log_id
+                    && !rpc.entries.iter().any(|e| Some(e.log_id) == *has) =>
+            {
+                InvalidMessage::NotSent(has.as_ref().map_or(0, |id| id.index))
             }
-            AppendResponse::Conflict => {
-                let Some(log_id) = previous else {
-                    return Err(self.reject(Call::AppendEntries, InvalidMessage::ConflictAtStart));
-                };
-                // Without a hint, openraft finds the last common entry by binary search.
-                Err(AppendError::Conflict { log_id, hint: None })
+            AppendEntriesResponse::Conflict if rpc.prev_log_id.is_none() => {
+                InvalidMessage::ConflictAtStart
             }
-            AppendResponse::HigherVote(vote) => Err(AppendError::HigherVote(vote)),
+            _ => return Ok(()),
         };
-        Ok(result)
+        Err(self.reject(Call::AppendEntries, why))
     }
 
     /// A node that resumes from a memory snapshot may learn that it leads a later term. The library
@@ -259,7 +251,7 @@ impl<R: Runtime> Peer<R> {
     fn note_response(
         &self,
         request: &SentAppend,
-        response: &AppendResponse,
+        response: &AppendEntriesResponse<Types<R>>,
     ) -> Result<(), RPCError<Types<R>>> {
         let SentAppend {
             term,
@@ -268,14 +260,14 @@ impl<R: Runtime> Peer<R> {
             committed,
         } = *request;
         let has = match response {
-            AppendResponse::Success => upto,
-            AppendResponse::Partial(has) => has.as_ref().map_or(0, |l| l.index),
-            AppendResponse::Conflict
+            AppendEntriesResponse::Success => upto,
+            AppendEntriesResponse::PartialSuccess(has) => has.as_ref().map_or(0, |l| l.index),
+            AppendEntriesResponse::Conflict
                 if self.acknowledged.contradicts(self.to.node, term, previous) =>
             {
                 return Err(self.lost_log_error("replication to it is suspended"));
             }
-            AppendResponse::Conflict | AppendResponse::HigherVote(_) => return Ok(()),
+            AppendEntriesResponse::Conflict | AppendEntriesResponse::HigherVote(_) => return Ok(()),
         };
         self.acknowledged.note(self.to.node, term, has, committed);
         Ok(())
@@ -289,7 +281,7 @@ impl<R: Runtime> RaftNetworkV2<Types<R>> for Peer<R> {
         &mut self,
         rpc: AppendEntriesRequest<Types<R>>,
         option: RPCOption,
-    ) -> Result<AppendResult<Types<R>>, RPCError<Types<R>>> {
+    ) -> Result<AppendEntriesResponse<Types<R>>, RPCError<Types<R>>> {
         let index = |id: Option<&LogIdOf<Types<R>>>| id.map_or(0, |l| l.index);
         let previous = index(rpc.prev_log_id.as_ref());
         let sent = SentAppend {
@@ -301,12 +293,12 @@ impl<R: Runtime> RaftNetworkV2<Types<R>> for Peer<R> {
         let response = self
             .send(Call::AppendEntries, &rpc, sent.term, option.soft_ttl())
             .await?;
-        let result = self.append_result(&rpc, response)?;
-        if let AppendResponse::HigherVote(vote) = &response {
+        self.check_response(&rpc, &response)?;
+        if let AppendEntriesResponse::HigherVote(vote) = &response {
             self.refuse_forgotten_vote(vote, sent.term)?;
         }
         self.note_response(&sent, &response)?;
-        Ok(result)
+        Ok(response)
     }
 
     async fn vote(

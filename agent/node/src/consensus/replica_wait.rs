@@ -86,8 +86,7 @@ fn votes_alone<R: Runtime>(m: &RaftMetrics<Types<R>>) -> bool {
     let membership = m.membership_config.membership();
     let sets = membership.get_joint_config();
     // A cluster of one node has no second disk to wait for.
-    matches!(sets.as_slice(), [set] if set.len() == 1)
-        && membership.non_write_voter_ids().next().is_some()
+    matches!(sets.as_slice(), [set] if set.len() == 1) && membership.learner_ids().next().is_some()
 }
 
 /// The highest index that any learner has.
@@ -95,7 +94,7 @@ fn best_learner_index<R: Runtime>(m: &RaftMetrics<Types<R>>) -> Option<u64> {
     let membership = m.membership_config.membership();
     let replication = m.replication.as_ref()?;
     membership
-        .non_write_voter_ids()
+        .learner_ids()
         .filter_map(|id| replication.get(&id)?.as_ref().map(|l| l.index))
         .max()
 }

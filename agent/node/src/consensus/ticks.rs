@@ -1,13 +1,10 @@
-//! Pauses openraft's election and heartbeat timers while the lease replaces them.
+//! Pauses openraft's timer tick (25 per second) while it has nothing to do.
 //!
-//! | lease granted to | openraft's timers |
+//! | lease granted to | openraft's tick |
 //! |---|---|
 //! | another voter | paused: this node does not campaign |
-//! | this node, as leader | paused: the driver sends heartbeats with the leases |
+//! | this node, as leader | paused: the driver triggers heartbeats, a leader's only timer |
 //! | nobody, or a leader that is no longer a voter | running: some node has to campaign |
-//!
-//! A leader's election timer never runs. It would end a slow transfer after one election timeout,
-//! and the leader would campaign against its own successor.
 
 use super::Consensus;
 use super::types::Runtime;
@@ -17,7 +14,7 @@ use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use std::time::Duration;
 
-/// Schedules a leader's heartbeats while openraft's timer is paused.
+/// Schedules a leader's heartbeats while openraft's tick is paused.
 #[derive(Debug, Default)]
 pub struct Heartbeats {
     last: Instant,
@@ -53,30 +50,17 @@ impl Heartbeats {
 }
 
 impl<R: Runtime> Consensus<R> {
-    /// Pauses or resumes the timers, and returns whether a heartbeat is due. Call it on every
-    /// event, several times per failover timeout, and by [`Heartbeats::latest`].
+    /// Pauses or resumes the tick, and returns whether a heartbeat is due. Call it on every event,
+    /// several times per failover timeout, and by [`Heartbeats::latest`].
     pub fn update_tick(&self, heartbeats: &mut Heartbeats) -> bool {
         let (now, granted) = (self.env.clock.now(), self.granted_to());
         let paused = granted.is_some_and(|to| self.can_remain_leader(to));
-        self.enable_timers(!paused);
+        self.raft.runtime_config().tick(!paused);
         if !paused || granted != Some(self.me) {
             heartbeats.latest = None;
             return false;
         }
         heartbeats.take_due(now, self.heartbeat)
-    }
-
-    /// Sets only a switch that changes, because each call wakes openraft's core.
-    fn enable_timers(&self, enabled: bool) {
-        let switches = self.raft.runtime_config();
-        if switches.is_tick_enabled() != enabled {
-            switches.tick(enabled);
-        }
-        let leads = self.raft.metrics().borrow_watched().state == ServerState::Leader;
-        let may_campaign = enabled && !leads;
-        if switches.is_elect_enabled() != may_campaign {
-            switches.elect(may_campaign);
-        }
     }
 
     /// Whether the grantee can remain leader: it must be a voter on both sides of a joint
