@@ -11,6 +11,7 @@ mod notify_attempts;
 mod outage_history;
 mod problems;
 mod rebalance;
+mod replication;
 mod sign_in;
 mod survivor;
 mod timing;

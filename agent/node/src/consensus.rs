@@ -264,6 +264,7 @@ impl<R: Runtime> Consensus<R> {
                     .wait::<R>(
                         &*self.env.clock,
                         self.raft.metrics(),
+                        &self.acknowledged,
                         response.log_id.index,
                         self.grant_length(),
                     )
@@ -500,7 +501,7 @@ fn config(settings: ConsensusSettings) -> Result<Config, String> {
         quorum_loss_probe_interval: Some(2 * ms(max)),
         snapshot_policy: SnapshotPolicy::LogsSinceLast(settings.snapshot_every),
         max_in_snapshot_log_to_keep: settings.snapshot_every / 5,
-        backoff: "20ms 40ms ...200ms".into(),
+        backoff: Some("20ms 40ms ...200ms".into()),
         ..Config::default()
     }
     .validate()
@@ -793,7 +794,7 @@ fn status_of<R: Runtime>(m: &RaftMetrics<Types<R>>) -> RaftStatus {
         // The nil id is the imaginary leader of a recovery.
         leader: m.current_leader.filter(|id| *id != NodeId::default()),
         voters: membership.get_joint_config().clone(),
-        learners: membership.learner_ids().collect(),
+        learners: membership.non_write_voter_ids().collect(),
         addresses: membership
             .nodes()
             .map(|(id, n)| (*id, n.addr.clone()))

@@ -153,6 +153,9 @@ impl<R: Runtime> Driver<R> {
             let beat = async move { consensus.send_heartbeat().await };
             self.env.tasks.spawn("heartbeat", Box::pin(beat));
         }
+        if let Some(election) = self.consensus.replace_non_voting_leader() {
+            self.env.tasks.spawn("campaign", Box::pin(election));
+        }
         let took = self.env.clock.now().saturating_since(began);
         let iteration = if took < SHORT_ITERATION {
             Iteration::short(what, took)

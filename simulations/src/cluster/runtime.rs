@@ -47,6 +47,16 @@ impl Instant for NodeInstant {
     fn now() -> Self {
         NodeInstant(clock_of(current()) as i64)
     }
+
+    fn checked_add(&self, d: Duration) -> Option<Self> {
+        let nanos = i64::try_from(d.as_nanos()).ok()?;
+        self.0.checked_add(nanos).map(NodeInstant)
+    }
+
+    fn checked_sub(&self, d: Duration) -> Option<Self> {
+        let nanos = i64::try_from(d.as_nanos()).ok()?;
+        self.0.checked_sub(nanos).map(NodeInstant)
+    }
 }
 
 #[derive(Debug)]

@@ -20,14 +20,14 @@ use ha_core::state::command::{Command, StampedCommand};
 use ha_format::backup::Backup;
 use ha_format::lease::LeaseAnswer;
 use ha_format::{decode, decode_message, encode, sender_versions};
-use ha_node::consensus::convert::RecordConvert;
+use ha_node::consensus::convert::{AppendResponse, RecordConvert};
 use ha_node::consensus::types::{LogId, SnapshotMeta, Types, Vote};
 use ha_trust::identity::{CertificateClaims, key_id};
 use ha_trust::passphrase;
 use ha_trust::token::Token;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+    VoteRequest, VoteResponse,
 };
 use openraft_rt_tokio::TokioRuntime;
 
@@ -116,7 +116,7 @@ fn certificate(bytes: &[u8]) {
 /// Decodes and converts every message type of the peer protocol.
 fn peer_message(bytes: &[u8]) {
     message::<AppendEntriesRequest<T>>(bytes);
-    message::<AppendEntriesResponse<T>>(bytes);
+    message::<AppendResponse>(bytes);
     message::<VoteRequest<T>>(bytes);
     message::<VoteResponse<T>>(bytes);
     message::<TransferLeaderRequest<T>>(bytes);

@@ -25,13 +25,12 @@ fn the_packages_get_no_test_feature() {
     none(tainted.map(complaint).collect());
 }
 
-/// Cargo only warns if a new version of openraft no longer uses the patch.
+/// With this feature, openraft builds 25 MiB of tables, which is half of an idle agent's memory.
 #[test]
-fn the_packages_get_the_stub_of_base2histogram() {
+fn the_packages_get_no_runtime_statistics_of_openraft() {
     let crates = packaged_crates();
-    let mut lines = crates.lines();
-    let line = lines.find(|line| line.starts_with("base2histogram "));
-    assert!(line.unwrap().contains("stub-base2histogram"), "{line:?}");
+    let line = crates.lines().find(|line| line.starts_with("openraft "));
+    assert!(!line.unwrap().contains("runtime-stats"), "{line:?}");
 }
 
 /// `.ci/oldest-rust` checks that this version compiles the workspace.

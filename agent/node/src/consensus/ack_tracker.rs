@@ -12,13 +12,18 @@ use ha_core::base::id::NodeId;
 use ha_core::base::sync::lock;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
+use tokio::sync::Notify;
+use tokio::sync::futures::Notified;
 
 /// Maximum tracked peers; more than a cluster has. Further peers are not tracked.
 const PEERS_MAX: usize = 256;
 
 /// Cheap to clone.
 #[derive(Clone, Debug, Default)]
-pub struct AckTracker(Arc<Mutex<BTreeMap<NodeId, PeerAcks>>>);
+pub struct AckTracker {
+    peers: Arc<Mutex<BTreeMap<NodeId, PeerAcks>>>,
+    on_ack: Arc<Notify>,
+}
 
 #[derive(Clone, Copy, Debug, Default)]
 struct PeerAcks {
@@ -32,7 +37,7 @@ struct PeerAcks {
 impl AckTracker {
     /// Records that `peer` acknowledged `index` in `term`, when the commit index was `committed`.
     pub(super) fn note(&self, peer: NodeId, term: u64, index: u64, committed: u64) {
-        let mut all = lock(&self.0);
+        let mut all = lock(&self.peers);
         if all.len() >= PEERS_MAX && !all.contains_key(&peer) {
             return;
         }
@@ -42,11 +47,23 @@ impl AckTracker {
         if index >= acks.durable {
             acks.has_lost = false;
         }
+        self.on_ack.notify_waiters();
+    }
+
+    /// The highest index that `peer` has stored and knows to be committed.
+    pub(super) fn known_commit(&self, peer: NodeId) -> u64 {
+        let all = lock(&self.peers);
+        all.get(&peer).map_or(0, |acks| acks.durable)
+    }
+
+    /// Completes at the first acknowledgement after this call.
+    pub(super) fn next_ack(&self) -> Notified<'_> {
+        self.on_ack.notified()
     }
 
     /// `peer` reported in `term` that it lacks entry `index`. Returns whether it once had it.
     pub(super) fn contradicts(&self, peer: NodeId, term: u64, index: u64) -> bool {
-        let mut all = lock(&self.0);
+        let mut all = lock(&self.peers);
         let Some(acks) = all.get_mut(&peer) else {
             return false;
         };
@@ -57,7 +74,7 @@ impl AckTracker {
 
     /// `peer` reported that its log ends at `last`. Returns whether it has lost a committed entry.
     pub(super) fn ends_early(&self, peer: NodeId, last: u64) -> bool {
-        let mut all = lock(&self.0);
+        let mut all = lock(&self.peers);
         let Some(acks) = all.get_mut(&peer) else {
             return false;
         };
@@ -68,7 +85,7 @@ impl AckTracker {
 
     /// Peers that have lost acknowledged entries.
     pub(super) fn lost(&self) -> BTreeSet<NodeId> {
-        let all = lock(&self.0);
+        let all = lock(&self.peers);
         all.iter()
             .filter(|(_, k)| k.has_lost)
             .map(|(n, _)| *n)

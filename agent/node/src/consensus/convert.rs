@@ -9,11 +9,12 @@ use ha_format::membership::{self, MembershipRecord};
 use ha_format::peer::{self, AppendAnswer, TransferAnswer};
 use ha_format::{RecordError, snapshot, vote};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderError,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderError,
     TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::vote::leader_id_std::{CommittedLeaderId, LeaderId};
 use openraft::{BasicNode, EntryPayload};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// An openraft type that has a record form.
 pub trait RecordConvert: Sized {
@@ -32,10 +33,10 @@ pub trait RecordConvert: Sized {
 // The same types as in `Types`, but independent of the runtime.
 type Vote = openraft::Vote<LeaderId<u64, NodeId>>;
 type LogId = openraft::LogId<CommittedLeaderId<u64>>;
-type Entry = openraft::Entry<CommittedLeaderId<u64>, EntryPayload<Proposal, NodeId, BasicNode>>;
+type Entry = openraft::Entry<CommittedLeaderId<u64>, EntryPayload<Proposal, Members>>;
 type Members = openraft::Membership<NodeId, BasicNode>;
-type StoredMembers = openraft::StoredMembership<CommittedLeaderId<u64>, NodeId, BasicNode>;
-type SnapshotMeta = openraft::SnapshotMeta<CommittedLeaderId<u64>, NodeId, BasicNode>;
+type StoredMembers = openraft::StoredMembership<CommittedLeaderId<u64>, Members>;
+type SnapshotMeta = openraft::SnapshotMeta<CommittedLeaderId<u64>, Members>;
 
 fn log_id(id: &LogId) -> vote::LogId {
     let openraft::LogId {
@@ -89,7 +90,7 @@ fn members(m: &Members) -> membership::Membership {
 
 fn members_of(record: membership::Membership) -> Result<Members, RecordError> {
     let membership::Membership { voters, nodes } = record;
-    let nodes: std::collections::BTreeMap<NodeId, BasicNode> = nodes
+    let nodes: BTreeMap<NodeId, BasicNode> = nodes
         .into_iter()
         .map(|(id, addr)| (id, BasicNode { addr }))
         .collect();
@@ -97,8 +98,12 @@ fn members_of(record: membership::Membership) -> Result<Members, RecordError> {
     if voters.is_empty() && nodes.is_empty() {
         return Ok(Members::default());
     }
-    Members::new(voters, nodes)
-        .map_err(|_| RecordError::Malformed("a membership without voters or their addresses"))
+    let malformed = RecordError::Malformed("a membership without voters or their addresses");
+    // Openraft accepts an empty set of voters, which can never form a quorum.
+    if voters.iter().any(BTreeSet::is_empty) {
+        return Err(malformed);
+    }
+    Members::new(voters, nodes).map_err(|_| malformed)
 }
 
 impl RecordConvert for Vote {
@@ -218,26 +223,43 @@ impl<R: Runtime> RecordConvert for AppendEntriesRequest<Types<R>> {
     }
 }
 
-impl<R: Runtime> RecordConvert for AppendEntriesResponse<Types<R>> {
+/// The reply to an append. Openraft's result also names an entry of the request, which is not sent.
+#[derive(Clone, Copy, Debug)]
+pub enum AppendResponse {
+    Success,
+    /// The follower has the entries up to this one.
+    Partial(Option<LogId>),
+    Conflict,
+    HigherVote(Vote),
+}
+
+impl<R: Runtime> From<AppendResult<Types<R>>> for AppendResponse {
+    fn from(result: AppendResult<Types<R>>) -> Self {
+        match result {
+            // A follower accepts all entries of a request or none.
+            Ok(_) => AppendResponse::Success,
+            Err(AppendError::Conflict { .. }) => AppendResponse::Conflict,
+            Err(AppendError::HigherVote(vote)) => AppendResponse::HigherVote(vote),
+        }
+    }
+}
+
+impl RecordConvert for AppendResponse {
     type Record = AppendAnswer;
     fn to_record(&self, _: RecordVersion) -> Self::Record {
         match self {
-            AppendEntriesResponse::Success => AppendAnswer::Success,
-            AppendEntriesResponse::PartialSuccess(upto) => {
-                AppendAnswer::Partial(upto.as_ref().map(log_id))
-            }
-            AppendEntriesResponse::Conflict => AppendAnswer::Conflict,
-            AppendEntriesResponse::HigherVote(higher) => AppendAnswer::HigherVote(vote(higher)),
+            AppendResponse::Success => AppendAnswer::Success,
+            AppendResponse::Partial(upto) => AppendAnswer::Partial(upto.as_ref().map(log_id)),
+            AppendResponse::Conflict => AppendAnswer::Conflict,
+            AppendResponse::HigherVote(higher) => AppendAnswer::HigherVote(vote(higher)),
         }
     }
     fn from_record(record: Self::Record) -> Result<Self, RecordError> {
         Ok(match record {
-            AppendAnswer::Success => AppendEntriesResponse::Success,
-            AppendAnswer::Partial(upto) => {
-                AppendEntriesResponse::PartialSuccess(upto.map(log_id_of))
-            }
-            AppendAnswer::Conflict => AppendEntriesResponse::Conflict,
-            AppendAnswer::HigherVote(vote) => AppendEntriesResponse::HigherVote(vote_of(vote)),
+            AppendAnswer::Success => AppendResponse::Success,
+            AppendAnswer::Partial(upto) => AppendResponse::Partial(upto.map(log_id_of)),
+            AppendAnswer::Conflict => AppendResponse::Conflict,
+            AppendAnswer::HigherVote(vote) => AppendResponse::HigherVote(vote_of(vote)),
         })
     }
 }
@@ -248,12 +270,12 @@ impl<R: Runtime> RecordConvert for VoteRequest<Types<R>> {
         let VoteRequest {
             vote: asked,
             last_log_id,
-            leadership_transfer,
+            leadership_transfer_from,
         } = self;
         peer::VoteRequest {
             vote: vote(asked),
             last: last_log_id.as_ref().map(log_id),
-            transfer: *leadership_transfer,
+            transfer: leadership_transfer_from.is_some(),
         }
     }
     fn from_record(record: Self::Record) -> Result<Self, RecordError> {
@@ -262,10 +284,13 @@ impl<R: Runtime> RecordConvert for VoteRequest<Types<R>> {
             last,
             transfer,
         } = record;
+        // A transfer comes from the leader of the previous term. The record does not name that
+        // node, so the receiver fills it in.
+        let leader = Vote::new_committed(vote.term.saturating_sub(1), NodeId::default());
         Ok(VoteRequest {
             vote: vote_of(vote),
             last_log_id: last.map(log_id_of),
-            leadership_transfer: transfer,
+            leadership_transfer_from: transfer.then_some(leader),
         })
     }
 }

@@ -1,6 +1,6 @@
 //! Handles Raft and lease requests from peers, including the guard on inbound votes.
 
-use super::convert::RecordConvert;
+use super::convert::{AppendResponse, RecordConvert};
 use super::types::{Runtime, Snapshot, SnapshotMeta, Types, Vote};
 use super::validate::Validate;
 use super::{Consensus, SharedGrant};
@@ -11,7 +11,7 @@ use ha_core::control::carry_over;
 use ha_core::control::lease::{Ballot, Lease, ReleaseOutcome, VoteDecision};
 use ha_format::lease::Released;
 use openraft::async_runtime::watch::WatchReceiver as _;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest};
+use openraft::raft::{AppendEntriesRequest, SnapshotResponse, VoteRequest};
 use std::cmp::Ordering;
 use std::fmt::Display;
 use std::io;
@@ -30,13 +30,12 @@ impl<R: Runtime> Consensus<R> {
                 let mut request: AppendEntriesRequest<Types<R>> =
                     self.decode_request(from, call, body)?;
                 if let Some(higher) = self.higher_vote(&request.vote) {
-                    let known = AppendEntriesResponse::<Types<R>>::HigherVote(higher);
-                    return self.encode_reply(from, &known);
+                    return self.encode_reply(from, &AppendResponse::HigherVote(higher));
                 }
                 self.history.admit_leader(&request.vote)?;
                 self.clamp_commit(&mut request);
-                let result = self.raft.append_entries(request).await;
-                self.encode_reply(from, &result.map_err(declined)?)
+                let result = self.raft.append_entries(request).await.map_err(declined)?;
+                self.encode_reply(from, &AppendResponse::from(result))
             }
             Call::TransferLeader => {
                 let result = self
@@ -111,8 +110,16 @@ impl<R: Runtime> Consensus<R> {
     /// Discards a commit index beyond the end of the log, including the entries in the request.
     /// Openraft persists the index and cannot restart with a shorter log.
     fn clamp_commit(&self, request: &mut AppendEntriesRequest<Types<R>>) {
-        let last = self.raft.metrics().borrow_watched().last_log_index;
-        let follows = request.prev_log_id.map(|id| id.index) <= last;
+        let previous = request.prev_log_id.map(|id| id.index);
+        let mut last = self.raft.metrics().borrow_watched().last_log_index;
+        // The metrics can lag behind the last reply, and a sole voter relies on this commit index.
+        if previous > last
+            && let Ok(stored) = self.history.last_entry()
+            && stored.index > 0
+        {
+            last = Some(stored.index);
+        }
+        let follows = previous <= last;
         let sent = request.entries.last().map(|entry| entry.log_id.index);
         let end = last.max(sent.filter(|_| follows));
         let committed = request.leader_commit.take();
@@ -152,7 +159,12 @@ impl<R: Runtime> Consensus<R> {
             Ballot::Vote => Call::Vote,
             Ballot::PreVote => Call::PreVote,
         };
-        let request: VoteRequest<Types<R>> = self.decode_request(from, call, body)?;
+        let mut request: VoteRequest<Types<R>> = self.decode_request(from, call, body)?;
+        if let Some(leader) = &mut request.leadership_transfer_from {
+            // A term has one leader. Openraft honours the transfer only if the terms match too.
+            let known = self.raft.metrics().borrow_watched().vote;
+            leader.leader_id.voted_for = known.leader_id.voted_for;
+        }
         let last = request.last_log_id.as_ref().map_or(0, |l| l.index);
         if self.acknowledged.ends_early(from, last) {
             let why = "the candidate has lost Raft log entries that it acknowledged";

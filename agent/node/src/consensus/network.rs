@@ -2,7 +2,7 @@
 
 use super::SharedGrant;
 use super::ack_tracker::AckTracker;
-use super::convert::RecordConvert;
+use super::convert::{AppendResponse, RecordConvert};
 use super::peer_addresses::PeerAddresses;
 use super::revert_guard::HistoryGuard;
 use super::terms::TermGuard;
@@ -18,7 +18,7 @@ use ha_format::RecordError;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::RPCOption;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::LogIdOf;
@@ -69,6 +69,8 @@ pub struct Peer<R: Runtime> {
     terms: Arc<TermGuard>,
     paused_term: Arc<AtomicU64>,
     to: CallTarget,
+    /// The last entry of an append that got no answer. The retries end at this entry.
+    unanswered: Option<LogIdOf<Types<R>>>,
 }
 
 /// The parts of an append request needed to interpret its response. Index 0 means no entry.
@@ -99,6 +101,7 @@ impl<R: Runtime> RaftNetworkFactory<Types<R>> for Network<R> {
                 node: id,
                 at: node.addr.clone(),
             },
+            unanswered: None,
         }
     }
 }
@@ -164,29 +167,37 @@ impl<R: Runtime> Peer<R> {
         RPCError::Network(NetworkError::new(&why))
     }
 
-    /// Rejects an impossible response, which would be fatal to openraft.
+    /// Converts the response to `rpc`. An impossible one would be fatal to openraft.
     ///
     /// # Errors
     /// The peer acknowledges an entry that was not sent, or reports a conflict before the first
     /// entry.
-    fn check_response(
+    fn append_result(
         &self,
         rpc: &AppendEntriesRequest<Types<R>>,
-        response: &AppendEntriesResponse<Types<R>>,
-    ) -> Result<(), RPCError<Types<R>>> {
-        let why = match response {
-            AppendEntriesResponse::PartialSuccess(has)
-                if *has != rpc.prev_log_id
-                    && !rpc.entries.iter().any(|e| Some(e.log_id) == *has) =>
-            {
-                InvalidMessage::NotSent(has.as_ref().map_or(0, |id| id.index))
+        response: AppendResponse,
+    ) -> Result<AppendResult<Types<R>>, RPCError<Types<R>>> {
+        let previous = rpc.prev_log_id;
+        let mut sent = rpc.entries.iter().map(|entry| entry.log_id);
+        let result = match response {
+            AppendResponse::Success => Ok(sent.next_back().or(previous)),
+            AppendResponse::Partial(has) => {
+                if has != previous && !sent.any(|id| Some(id) == has) {
+                    let why = InvalidMessage::NotSent(has.map_or(0, |id| id.index));
+                    return Err(self.reject(Call::AppendEntries, why));
+                }
+                Ok(has)
             }
-            AppendEntriesResponse::Conflict if rpc.prev_log_id.is_none() => {
-                InvalidMessage::ConflictAtStart
+            AppendResponse::Conflict => {
+                let Some(log_id) = previous else {
+                    return Err(self.reject(Call::AppendEntries, InvalidMessage::ConflictAtStart));
+                };
+                // Without a hint, openraft finds the last common entry by binary search.
+                Err(AppendError::Conflict { log_id, hint: None })
             }
-            _ => return Ok(()),
+            AppendResponse::HigherVote(vote) => Err(AppendError::HigherVote(vote)),
         };
-        Err(self.reject(Call::AppendEntries, why))
+        Ok(result)
     }
 
     /// A node that resumes from a memory snapshot may learn that it leads a later term. The library
@@ -251,7 +262,7 @@ impl<R: Runtime> Peer<R> {
     fn note_response(
         &self,
         request: &SentAppend,
-        response: &AppendEntriesResponse<Types<R>>,
+        response: &AppendResponse,
     ) -> Result<(), RPCError<Types<R>>> {
         let SentAppend {
             term,
@@ -260,14 +271,14 @@ impl<R: Runtime> Peer<R> {
             committed,
         } = *request;
         let has = match response {
-            AppendEntriesResponse::Success => upto,
-            AppendEntriesResponse::PartialSuccess(has) => has.as_ref().map_or(0, |l| l.index),
-            AppendEntriesResponse::Conflict
+            AppendResponse::Success => upto,
+            AppendResponse::Partial(has) => has.as_ref().map_or(0, |l| l.index),
+            AppendResponse::Conflict
                 if self.acknowledged.contradicts(self.to.node, term, previous) =>
             {
                 return Err(self.lost_log_error("replication to it is suspended"));
             }
-            AppendEntriesResponse::Conflict | AppendEntriesResponse::HigherVote(_) => return Ok(()),
+            AppendResponse::Conflict | AppendResponse::HigherVote(_) => return Ok(()),
         };
         self.acknowledged.note(self.to.node, term, has, committed);
         Ok(())
@@ -279,9 +290,21 @@ impl<R: Runtime> RaftNetworkV2<Types<R>> for Peer<R> {
 
     async fn append_entries(
         &mut self,
-        rpc: AppendEntriesRequest<Types<R>>,
+        mut rpc: AppendEntriesRequest<Types<R>>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types<R>>, RPCError<Types<R>>> {
+    ) -> Result<AppendResult<Types<R>>, RPCError<Types<R>>> {
+        // A follower answers once it has flushed the last entry. If each retry added the newest
+        // entries, a disk that is slower than the timeout would never catch up with a request.
+        let mut ids = rpc.entries.iter().map(|entry| Some(entry.log_id));
+        if let Some(position) = ids.position(|id| id == self.unanswered) {
+            rpc.entries.truncate(position + 1);
+        }
+        if let Some(last) = rpc.entries.last() {
+            self.unanswered = Some(last.log_id);
+        }
+        // A peer discards a commit index beyond the end of its log.
+        let end = rpc.entries.last().map(|e| e.log_id).or(rpc.prev_log_id);
+        rpc.leader_commit = rpc.leader_commit.min(end);
         let index = |id: Option<&LogIdOf<Types<R>>>| id.map_or(0, |l| l.index);
         let previous = index(rpc.prev_log_id.as_ref());
         let sent = SentAppend {
@@ -293,12 +316,15 @@ impl<R: Runtime> RaftNetworkV2<Types<R>> for Peer<R> {
         let response = self
             .send(Call::AppendEntries, &rpc, sent.term, option.soft_ttl())
             .await?;
-        self.check_response(&rpc, &response)?;
-        if let AppendEntriesResponse::HigherVote(vote) = &response {
+        if !rpc.entries.is_empty() {
+            self.unanswered = None;
+        }
+        let result = self.append_result(&rpc, response)?;
+        if let AppendResponse::HigherVote(vote) = &response {
             self.refuse_forgotten_vote(vote, sent.term)?;
         }
         self.note_response(&sent, &response)?;
-        Ok(response)
+        Ok(result)
     }
 
     async fn vote(

@@ -107,9 +107,9 @@ impl<R: Runtime> Consensus<R> {
             .raft
             .append_entries(RecordConvert::from_record(heartbeat)?)
             .await;
-        match reply.map_err(io::Error::other)?.is_success() {
-            true => Ok(ClosedLog { me: self.me, vote }),
-            false => Err(overtaken()),
+        match reply.map_err(io::Error::other)? {
+            Ok(_) => Ok(ClosedLog { me: self.me, vote }),
+            Err(_) => Err(overtaken()),
         }
     }
 

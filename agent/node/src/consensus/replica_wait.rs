@@ -1,15 +1,17 @@
-//! Delays a sole voter's acknowledgements until a learner has the entry.
+//! Delays a sole voter's acknowledgements until a learner has the entry and its commit.
 //!
 //! A sole voter commits on its own disk, which can be lost. It therefore waits for a second copy,
-//! as long as a learner is nearly up to date.
+//! as long as a learner is nearly up to date. The learner must also know that the entry is
+//! committed, because the guard against a reverted voter compares only applied entries.
 //!
 //! ```text
 //!   voter A, learner B:
-//!   committed on A --B has it--> acknowledged
+//!   committed on A --B has it, and knows that--> acknowledged
 //!                  `--B silent for one failover timeout--> acknowledged and counted;
 //!                                                          no more waiting until B catches up
 //! ```
 
+use super::ack_tracker::AckTracker;
 use super::types::{Runtime, Types};
 use crate::environment::Clock;
 use openraft::RaftMetrics;
@@ -43,11 +45,12 @@ impl ReplicaWait {
         upto >= self.missed.load(Ordering::Relaxed)
     }
 
-    /// Returns when a learner has entry `index`, or when no learner is worth waiting for.
+    /// Returns when a learner has entry `index` and its commit, or when none is worth waiting for.
     pub(super) async fn wait<R: Runtime>(
         &self,
         clock: &dyn Clock,
         mut metrics: WatchReceiverOf<Types<R>, RaftMetrics<Types<R>>>,
+        acks: &AckTracker,
         index: u64,
         within: Duration,
     ) {
@@ -56,13 +59,17 @@ impl ReplicaWait {
         }
         let mut timeout = clock.sleep(within);
         loop {
+            let next_ack = acks.next_ack();
             {
                 let m = metrics.borrow_watched();
                 if !votes_alone(&m) {
                     return;
                 }
+                let mut learners = m.membership_config.membership().non_write_voter_ids();
+                if learners.any(|learner| acks.known_commit(learner) >= index) {
+                    return;
+                }
                 match best_learner_index(&m) {
-                    Some(upto) if upto >= index => return,
                     Some(upto) if upto + LAG_MAX >= index && self.is_waited_for(upto) => {}
                     // There is no learner, or it is still catching up.
                     _ => break,
@@ -72,9 +79,14 @@ impl ReplicaWait {
                 biased;
                 changed = metrics.changed() => changed.is_ok(),
                 () = &mut timeout => false,
+                () = next_ack => true,
             };
             if !changed {
                 self.missed.fetch_max(index, Ordering::Relaxed);
+                if best_learner_index(&metrics.borrow_watched()) >= Some(index) {
+                    // Only the news of the commit is missing, so the entry is on two disks.
+                    return;
+                }
                 break;
             }
         }
@@ -86,7 +98,8 @@ fn votes_alone<R: Runtime>(m: &RaftMetrics<Types<R>>) -> bool {
     let membership = m.membership_config.membership();
     let sets = membership.get_joint_config();
     // A cluster of one node has no second disk to wait for.
-    matches!(sets.as_slice(), [set] if set.len() == 1) && membership.learner_ids().next().is_some()
+    matches!(sets.as_slice(), [set] if set.len() == 1)
+        && membership.non_write_voter_ids().next().is_some()
 }
 
 /// The highest index that any learner has.
@@ -94,7 +107,7 @@ fn best_learner_index<R: Runtime>(m: &RaftMetrics<Types<R>>) -> Option<u64> {
     let membership = m.membership_config.membership();
     let replication = m.replication.as_ref()?;
     membership
-        .learner_ids()
+        .non_write_voter_ids()
         .filter_map(|id| replication.get(&id)?.as_ref().map(|l| l.index))
         .max()
 }

@@ -160,7 +160,7 @@ impl<R: Runtime> Consensus<R> {
             .raft
             .append_entries(RecordConvert::from_record(append)?)
             .await;
-        if !appended.map_err(io::Error::other)?.is_success() {
+        if appended.map_err(io::Error::other)?.is_err() {
             return Err(io::Error::other("the log changed during the takeover"));
         }
         let stale = self.facts().node_name(from);

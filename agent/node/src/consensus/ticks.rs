@@ -1,10 +1,13 @@
-//! Pauses openraft's timer tick (25 per second) while it has nothing to do.
+//! Pauses openraft's election and heartbeat timers while the lease replaces them.
 //!
-//! | lease granted to | openraft's tick |
+//! | lease granted to | openraft's timers |
 //! |---|---|
 //! | another voter | paused: this node does not campaign |
-//! | this node, as leader | paused: the driver triggers heartbeats, a leader's only timer |
+//! | this node, as leader | paused: the driver sends heartbeats with the leases |
 //! | nobody, or a leader that is no longer a voter | running: some node has to campaign |
+//!
+//! A leader's election timer never runs. It would end a slow transfer after one election timeout,
+//! and the leader would campaign against its own successor.
 
 use super::Consensus;
 use super::types::Runtime;
@@ -14,7 +17,7 @@ use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use std::time::Duration;
 
-/// Schedules a leader's heartbeats while openraft's tick is paused.
+/// Schedules a leader's heartbeats while openraft's timer is paused.
 #[derive(Debug, Default)]
 pub struct Heartbeats {
     last: Instant,
@@ -50,17 +53,30 @@ impl Heartbeats {
 }
 
 impl<R: Runtime> Consensus<R> {
-    /// Pauses or resumes the tick, and returns whether a heartbeat is due. Call it on every event,
-    /// several times per failover timeout, and by [`Heartbeats::latest`].
+    /// Pauses or resumes the timers, and returns whether a heartbeat is due. Call it on every
+    /// event, several times per failover timeout, and by [`Heartbeats::latest`].
     pub fn update_tick(&self, heartbeats: &mut Heartbeats) -> bool {
         let (now, granted) = (self.env.clock.now(), self.granted_to());
         let paused = granted.is_some_and(|to| self.can_remain_leader(to));
-        self.raft.runtime_config().tick(!paused);
+        self.enable_timers(!paused);
         if !paused || granted != Some(self.me) {
             heartbeats.latest = None;
             return false;
         }
         heartbeats.take_due(now, self.heartbeat)
+    }
+
+    /// Sets only a switch that changes, because each call wakes openraft's core.
+    fn enable_timers(&self, enabled: bool) {
+        let switches = self.raft.runtime_config();
+        if switches.is_tick_enabled() != enabled {
+            switches.tick(enabled);
+        }
+        let leads = self.raft.metrics().borrow_watched().state == ServerState::Leader;
+        let may_campaign = enabled && !leads;
+        if switches.is_elect_enabled() != may_campaign {
+            switches.elect(may_campaign);
+        }
     }
 
     /// Whether the grantee can remain leader: it must be a voter on both sides of a joint

@@ -9,9 +9,12 @@ use super::types::Runtime;
 use crate::environment::{Call, CallTarget};
 use futures_util::future::join_all;
 use ha_core::base::id::NodeId;
+use ha_core::control::revert_guard::is_sole_voter;
 use ha_format::peer::{Transfer, VoteAnswer, VoteRequest};
 use ha_format::vote::{LogId, Vote};
+use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver as _;
+use openraft::raft::TransferLeaderRequest;
 use std::collections::{BTreeMap, BTreeSet};
 
 impl<R: Runtime> Consensus<R> {
@@ -24,6 +27,30 @@ impl<R: Runtime> Consensus<R> {
         {
             tracing::warn!(error = %e, "failed to transfer leadership");
         }
+    }
+
+    /// Returns a task that elects this node, if it is the sole voter and another node still leads
+    /// and renews its lease. That leader's heartbeats would postpone the election for ever.
+    pub(crate) fn replace_non_voting_leader(
+        &self,
+    ) -> Option<impl Future<Output = ()> + Send + use<R>> {
+        let grantee = self.granted_to()?;
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let membership = &metrics.membership_config;
+        let is_due = metrics.state == ServerState::Follower
+            && metrics.current_leader == Some(grantee)
+            && is_sole_voter(membership.membership().get_joint_config(), self.me)
+            && membership.log_id() == metrics.committed_membership_config.log_id();
+        if !is_due {
+            return None;
+        }
+        // Unlike a forced election, a transfer has no effect once the vote has changed.
+        let request = TransferLeaderRequest::new(metrics.vote, self.me, None);
+        let raft = self.raft.clone();
+        Some(async move {
+            raft.handle_transfer_leader(request).await.ok();
+        })
     }
 
     /// Returns `None` after a failure. The controller repeats the attempt.

@@ -44,7 +44,9 @@ impl<R: Runtime> RaftTypeConfig for Types<R> {
     /// One leader per term, so that the term can be the epoch.
     type LeaderId = openraft::impls::leader_id_std::LeaderId<u64, NodeId>;
     type Vote = openraft::impls::Vote<Self::LeaderId>;
-    type Payload = openraft::EntryPayload<Proposal, NodeId, openraft::BasicNode>;
+    type Membership = openraft::Membership<NodeId, openraft::BasicNode>;
+    type MembershipEdit = openraft::ChangeMembers<NodeId, openraft::BasicNode>;
+    type Payload = openraft::EntryPayload<Proposal, Self::Membership>;
     type Entry = openraft::impls::Entry<
         <Self::LeaderId as openraft::vote::RaftLeaderId>::Committed,
         Self::Payload,

@@ -1,4 +1,4 @@
-//! A Raft log that can stop after any write, as in a power loss.
+//! A Raft log that can flush slowly, or stop after any write, as in a power loss.
 
 use crate::test_cluster::TestCluster;
 use ha_core::base::sync::lock;
@@ -8,17 +8,23 @@ use ha_node::log_store::{Batch, FlushCallback, LogStore, Meta, StoredSnapshot};
 use std::io;
 use std::ops::Range;
 use std::sync::Mutex;
+use std::time::Duration;
 
 #[derive(Default)]
 pub struct Disk {
     store: MemoryStore,
     writes_left: Mutex<Option<u32>>,
+    flush_time: Mutex<Duration>,
 }
 
 impl TestCluster {
     /// Makes every write to a node's Raft log fail after the next `writes`. `None` ends the limit.
     pub fn limit_writes(&self, number: u8, writes: Option<u32>) {
         *lock(&self.machines[&number].log.writes_left) = writes;
+    }
+
+    pub fn set_flush_time(&self, number: u8, time: Duration) {
+        *lock(&self.machines[&number].log.flush_time) = time;
     }
 }
 
@@ -46,7 +52,18 @@ impl LogStore for Disk {
 
     fn write(&self, batch: Batch, durable: Option<FlushCallback>) -> io::Result<()> {
         self.count_write()?;
-        self.store.write(batch, durable)
+        let flush_time = *lock(&self.flush_time);
+        if flush_time.is_zero() {
+            return self.store.write(batch, durable);
+        }
+        self.store.write(batch, None)?;
+        if let Some(durable) = durable {
+            tokio::runtime::Handle::current().spawn(async move {
+                tokio::time::sleep(flush_time).await;
+                durable(Ok(()));
+            });
+        }
+        Ok(())
     }
 
     fn save_snapshot(&self, snapshot: StoredSnapshot, durable: FlushCallback) {

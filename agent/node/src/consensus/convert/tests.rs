@@ -43,7 +43,7 @@ fn records_round_trip_through_openraft() {
         both_ways::<Vote>("vote"),
         both_ways::<Option<LogId>>("log-id"),
         both_ways::<SnapshotMeta>("snapshot-header"),
-        both_ways::<AppendEntriesResponse<T>>("append-answer"),
+        both_ways::<AppendResponse>("append-answer"),
         both_ways::<VoteRequest<T>>("vote-request"),
         both_ways::<VoteResponse<T>>("vote-answer"),
         both_ways::<TransferLeaderRequest<T>>("transfer"),
