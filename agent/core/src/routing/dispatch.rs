@@ -150,10 +150,7 @@ impl Dispatch {
                 self.go_to(i, false, ctx)
             }
             (Phase::Reserving(_), H::SlotTaken | H::ServerChanged) => self.choose(ctx),
-            (Phase::Settling(i, round), H::Settled) => {
-                self.asked = None;
-                self.bind(i, round, ctx.now)
-            }
+            (Phase::Settling(i, round), H::Settled) => self.settled(i, round, ctx),
             (Phase::Binding(i, round), H::Bound(entry)) => self.bound(i, round, entry, ctx),
             (Phase::Refreshing(i), H::Refreshed) => self.wait(i),
             // Ending the sessions of a former active server hands their slots to its queue.
@@ -571,6 +568,26 @@ impl Dispatch {
             proposal,
             remembered,
         }
+    }
+
+    /// Continues towards server `i` after the wait for an earlier binding.
+    fn settled(&mut self, i: usize, round: u8, ctx: &mut DispatchContext<'_>) -> Step {
+        let earlier = self.asked.take();
+        if self.protocol == Protocol::Tcp && !self.is_connected {
+            // The choice of `i` predates the earlier binding, which moves only after a connect.
+            let key = self.backend().and_then(|b| b.stick_key(self.client));
+            let committed = key.and_then(|key| ctx.view.stick.get(&key, ctx.now));
+            if committed.is_some_and(|entry| Some(entry.server) == earlier) {
+                return self.choose(ctx);
+            }
+            // The view can lag behind the commit. A later round replaces only a binding that this
+            // session has not followed.
+            if round == 0 {
+                self.moves = true;
+                return self.wait(i);
+            }
+        }
+        self.bind(i, round, ctx.now)
     }
 
     /// Follows the binding that was returned if its server is usable, and otherwise binds again.

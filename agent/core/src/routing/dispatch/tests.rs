@@ -259,6 +259,20 @@ fn pending_binding_overrides_the_view() {
 }
 
 #[test]
+fn a_binding_that_commits_during_the_dispatch_moves_only_after_a_connect() {
+    // The view shows the commit, or lags behind it.
+    for (in_view, expected) in [(2, "wait 2"), (1, "wait 1")] {
+        let mut script = Script::in_view(view(backend(), Some((1, NOW))));
+        script.under_way = true;
+        let steps = script.play(&[H::Arrived, bound(2), SLOT, H::ConnectTimedOut]);
+        assert_eq!(steps[3], "settle");
+        script.view = view(backend(), Some((in_view, NOW)));
+        script.under_way = false;
+        assert_eq!(script.next(H::Settled), expected);
+    }
+}
+
+#[test]
 fn binding_to_an_unusable_server_is_replaced() {
     let mut down = backend();
     down.servers[1].up = false;
