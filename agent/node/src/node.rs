@@ -25,7 +25,7 @@ use crate::timers::{TimerKeeper, TimerStore};
 use crate::voter_ping::PingTracker;
 use ha_core::base::id::NodeId;
 use ha_core::base::time::Instant;
-use ha_core::control::controller::{ControllerSettings, Event, HandoverReason, RaftRole};
+use ha_core::control::controller::{ControllerSettings, Event, HandoverReason, RaftRole, Urgency};
 use ha_core::routing::view::View;
 use ha_core::state::stick::StickTable;
 use std::io;
@@ -366,7 +366,7 @@ impl<R: Runtime> Node<R> {
         let to = self
             .driver
             .ask(|c| {
-                c.successor_at_shutdown()
+                c.successor(Urgency::SHUTDOWN)
                     .filter(|_| c.raft().role == RaftRole::Leader)
             })
             .await

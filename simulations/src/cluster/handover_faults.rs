@@ -12,7 +12,7 @@ use super::scheduler::{self, WORLD};
 use super::trace;
 use super::universe::Universe;
 use ha_core::base::id::NodeId;
-use ha_core::control::controller::{Controller, Event, HandoverReason, LagPolicy};
+use ha_core::control::controller::{Controller, Event, HandoverReason, LagPolicy, Urgency};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -76,7 +76,9 @@ pub async fn hand_over(universe: &Arc<Universe>, fault: Fault) {
 async fn chosen(universe: &Universe, leader: usize, running: &Running) -> Option<(usize, NodeId)> {
     let driver = running.driver.clone();
     let asked = scheduler::spawn_on(leader, async move {
-        driver.ask(Controller::fallback_successor).await
+        driver
+            .ask(|c: &Controller| c.successor(Urgency::Forced))
+            .await
     });
     let id = within_patience(asked).await.flatten().flatten()?;
     let target = (1..=universe.size()).find(|n| universe.id_of(*n) == id)?;

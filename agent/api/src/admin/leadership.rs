@@ -3,7 +3,7 @@
 use crate::context::Context;
 use crate::error::RequestError;
 use ha_core::base::id::NodeId;
-use ha_core::control::controller::{Event, HandoverReason};
+use ha_core::control::controller::{Event, HandoverReason, Urgency};
 use ha_proto::control as pb;
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ pub(crate) async fn hand_over(
     leaving: LeavesCluster,
 ) -> Result<NodeId, RequestError> {
     let target = cx.driver.ask(move |c| {
-        c.fallback_successor()
+        c.successor(Urgency::Forced)
             .filter(|n| leaving == LeavesCluster::Yes || c.may_take_over(*n).is_ok())
     });
     let target = target.await.flatten();

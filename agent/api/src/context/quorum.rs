@@ -8,7 +8,9 @@ use ha_core::base::time::{Instant, Timestamp};
 use ha_core::base::units::millis;
 use ha_core::control::availability::Serving;
 use ha_core::control::conditions::serving_without_quorum;
-use ha_core::control::controller::{Controller, FaultTolerance, NodeReport, RaftRole, RaftStatus};
+use ha_core::control::controller::{
+    Controller, FaultTolerance, NodeReport, RaftRole, RaftStatus, Urgency,
+};
 use ha_core::control::failover_report::ClockReading;
 use ha_core::control::lease::VoterSets;
 use ha_core::control::quorum_advice::{Survey, advise, nodes_to_start};
@@ -428,9 +430,9 @@ impl ControllerStatus {
             checks: BTreeMap::new(),
             survivor_changes: BTreeMap::new(),
             warmups: BTreeMap::new(),
-            successor: c.best_successor(),
+            successor: c.successor(Urgency::Advisable),
             starved_server: c.starved_server(),
-            drain_successor: c.drain_successor(),
+            drain_successor: c.successor(Urgency::Planned),
             local_connections: c.local_connections(),
             direct: ReportedCounts::of(c),
         }

@@ -3,7 +3,7 @@
 use crate::context::Context;
 use ha_core::base::id::NodeId;
 use ha_core::control::carry_over::{ResetCause, may_move_first};
-use ha_core::control::controller::{Controller, RaftRole};
+use ha_core::control::controller::{Controller, RaftRole, Urgency};
 use ha_proto::control as pb;
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ pub(super) async fn effects(cx: &Context) -> BTreeMap<NodeId, pb::MoveEffect> {
 fn check(controller: &Controller, node: NodeId) -> Result<(), ResetCause> {
     let to = if node == controller.me() {
         // Without a successor, only this node's own part can be checked.
-        controller.fallback_successor().unwrap_or(node)
+        controller.successor(Urgency::Forced).unwrap_or(node)
     } else {
         node
     };
@@ -29,8 +29,8 @@ fn check(controller: &Controller, node: NodeId) -> Result<(), ResetCause> {
 
 fn effect(controller: &Controller, node: NodeId) -> pb::MoveEffect {
     let result = check(controller, node);
-    let may_move_first =
-        may_move_first(&controller.facts().config) && controller.drain_successor().is_some();
+    let may_move_first = may_move_first(&controller.facts().config)
+        && controller.successor(Urgency::Planned).is_some();
     let why_not = match result {
         Ok(()) => "",
         Err(ResetCause::NoProxy) => "no frontend uses the proxy",

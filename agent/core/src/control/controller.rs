@@ -69,6 +69,7 @@ use membership::timing::TimingWatch;
 use membership::upgrade::Upgrade;
 pub use membership::voters::{FaultTolerance, LagPolicy, VoterChangeRefusal};
 use membership::{campaign, timing};
+pub use owner::candidate::Urgency;
 use owner::disks;
 pub use owner::handover::HandoverReason;
 use owner::leader_history::LeaderHistory;
@@ -147,6 +148,7 @@ impl Controller {
     /// Handles one event and returns the actions to perform.
     pub fn step(&mut self, now: Instant, wall: Timestamp, event: Event) -> Vec<Action> {
         let mut actions = Vec::new();
+        self.inputs.wall = wall;
         self.survival.on_step(now);
         self.ownership.on_step(now);
         self.deadlines.observe(&context_of!(self), now, &event);

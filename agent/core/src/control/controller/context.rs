@@ -243,14 +243,6 @@ impl<'a> Context<'a> {
         holding.until > now + change.timers.shortest_grant
     }
 
-    /// Whether the others could not reach `node` when it last owned the VIP, within the hold-down.
-    pub fn gave_up_vip(&self, node: NodeId) -> bool {
-        self.term
-            .reports
-            .get(&node)
-            .is_some_and(|r| r.vip_probe.gave_up)
-    }
-
     /// Whether `node` acknowledged a `Lease` sent within the failover timeout.
     pub fn is_reachable(&self, now: Instant, node: NodeId) -> bool {
         node == self.settings.me

@@ -2,7 +2,7 @@
 
 use super::{ControllerSettings, NodeReport, RaftRole, RaftStatus};
 use crate::base::id::NodeId;
-use crate::base::time::Instant;
+use crate::base::time::{Instant, Timestamp};
 use crate::model::AdminState;
 use crate::state::Facts;
 use std::collections::BTreeSet;
@@ -15,6 +15,8 @@ const LAG_MAX: u64 = 64;
 #[derive(Debug)]
 pub(super) struct Inputs {
     pub settings: ControllerSettings,
+    /// The wall clock at the latest step.
+    pub wall: Timestamp,
     pub raft: RaftStatus,
     pub facts: Arc<Facts>,
     pub own: Arc<NodeReport>,
@@ -29,6 +31,7 @@ impl Inputs {
     pub fn new(settings: ControllerSettings) -> Self {
         Inputs {
             settings,
+            wall: Timestamp::default(),
             raft: RaftStatus::default(),
             facts: Arc::default(),
             own: Arc::default(),

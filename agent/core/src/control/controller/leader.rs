@@ -3,7 +3,7 @@
 use super::context::context_of;
 use super::owner::handover::Handover;
 use super::owner::{application, disks, handover_policy, successor, takeover};
-use super::{Action, Controller, DropReason, HandoverReason, NodeReport, direct};
+use super::{Action, Controller, DropReason, HandoverReason, NodeReport, Urgency, direct};
 use crate::base::id::{Epoch, NodeId};
 use crate::base::time::{Instant, Timestamp};
 use crate::control::lease::{Lease, LeaseGrants, LeaseRefusal};
@@ -56,7 +56,7 @@ impl Controller {
         self.survivor_phase
             .advance(&context_of!(self), now, actions);
         if self.term.handover.is_none() {
-            self.consider_handover(now, wall, actions);
+            self.consider_handover(now, actions);
             self.leadership
                 .voters
                 .settle_membership(&self.inputs, now, actions);
@@ -108,7 +108,7 @@ impl Controller {
     ) {
         self.inputs.local_connections = count;
         if self.local_connections() == Some(0)
-            && let Some(to) = self.drain_successor()
+            && let Some(to) = self.successor(Urgency::Planned)
             && !context_of!(self).is_warming(to)
         {
             self.start_handover(now, Some(to), HandoverReason::Drained, actions);
@@ -152,7 +152,7 @@ impl Controller {
         reason: HandoverReason,
         actions: &mut Vec<Action>,
     ) {
-        let Some(to) = to.or_else(|| self.best_successor()) else {
+        let Some(to) = to.or_else(|| self.successor(Urgency::Advisable)) else {
             return;
         };
         if !self.inputs.leads()
@@ -240,11 +240,11 @@ impl Controller {
         }
     }
 
-    fn consider_handover(&mut self, now: Instant, wall: Timestamp, actions: &mut Vec<Action>) {
+    fn consider_handover(&mut self, now: Instant, actions: &mut Vec<Action>) {
         let reason = self
             .leadership
             .handover_policy
-            .decide(&context_of!(self), now, wall);
+            .decide(&context_of!(self), now);
         if let Some((to, reason)) = reason {
             self.start_handover(now, to, reason, actions);
         }

@@ -31,40 +31,25 @@
 //! A witness, an ineligible leader and
 //! one in maintenance try no later row, even if they find no target.
 //!
-//! no. | reason | target | decided in
+//! no. | reason | urgency | decided in
 //! ---|---|---|---
-//! 1 | A user asks. | the named node, or the first successor if it is ready | the API
-//! 1 | The agent stops. | the first successor, or else any last resort | `successor`
-//! 1 | A draining failover-only owner becomes idle. | the drain successor, unless it is warming up | `leader`
-//! 2 | The VIP is unreachable through the owner's fault. | an untried node, or else one that may be tried again | `vip_watch`
-//! 3 | The drain of such an owner expires, and `ready` follows it. | the drain successor | `drains`
-//! 4 | The Raft log is stuck. | the first successor | `handover_policy`
-//! 5 | No quorum grants the lease. | the first successor, if it is ready | `handover_policy`
-//! 6 | A survivor serves, has the log and can write. | the survivor | `successor`
-//! 7 | The leader is a witness, is ineligible, or reaches no host. | the first successor, or else a better last resort | `handover_policy`
-//! 7 | The owner has run out of sockets, and no owner has moved for that within an hour. Until then it counts as eligible here. | the first successor | `shortage`
-//! 8 | The leader is in maintenance. | the first successor, unless it is also in maintenance | `handover_policy`
-//! 9 | The leader is draining for maintenance, and its connections would survive the move. | the drain successor | `handover_policy`
-//! 9 | The drain of a failover-only owner has expired. | the drain successor | `application`
-//! 9 | The leader was elected while warming up or drained. | the first successor, if that serves better | `application`
-//! 10 | Failback is due. | the preferred node | `handover_policy`
+//! 1 | A user asks. | the named node, or else `Forced`, within `may_take_over` | the API
+//! 1 | The agent stops. | `SHUTDOWN` | the node
+//! 1 | A draining failover-only owner becomes idle, and its successor is not warming up. | `Planned` | `leader`
+//! 2 | The VIP is unreachable through the owner's fault. | `Needed`, among the untried nodes | `vip_watch`
+//! 3 | The drain of a failover-only owner expires, and `ready` follows it. | `Planned` | `drains`
+//! 4 | The Raft log is stuck. | `Forced` | `handover_policy`
+//! 5 | No quorum grants the lease. | `Advisable` | `handover_policy`
+//! 6 | A survivor serves, has the log and can write. | `Forced`, to the survivor | `successor`
+//! 7 | The leader is a witness, is ineligible, or reaches no host. | `Forced`, and later `LastResort` | `handover_policy`
+//! 7 | The owner has run out of sockets, and no owner has moved for that within an hour. Until then it counts as eligible here. | `Forced` | `shortage`
+//! 8 | The leader is in maintenance. | `Needed` | `handover_policy`
+//! 9 | The leader is draining for maintenance, and its connections would survive the move. | `Planned` | `handover_policy`
+//! 9 | The drain of a failover-only owner has expired. | `Planned` | `application`
+//! 9 | The leader was elected while warming up or drained, and its successor serves better. | `Forced` | `application`
+//! 10 | Failback is due. | `Optional`, to the preferred node | `handover_policy`
 //!
-//! # Which node is the first successor
-//!
-//! `successor` ranks the servers that are reachable, electable and eligible. Each criterion only
-//! breaks the ties of those before it:
-//!
-//! 1. It reaches a host on the segment, while the leader waits for such proof.
-//! 2. It is ready rather than drained, and drained rather than in maintenance.
-//! 3. Its link is stable, if the only vote must move to it.
-//! 4. It has not recently given up an unreachable VIP.
-//! 5. It is not warming up.
-//! 6. It has the longest log, and then the lowest ID.
-//!
-//! The drain successor is the first successor, if that is ready and would keep the VIP. A last resort
-//! is a server that is ineligible only because of a check of the VIP, a full disk or a lack of
-//! sockets. `vip_watch` leaves out nodes in maintenance, and ranks by its own attempts, then by
-//! criterion 2 and the ID.
+//! `candidate` ranks the nodes, and says which of them suit each urgency.
 //!
 //! # What prevents a handover
 //!
@@ -74,6 +59,7 @@
 //! disk has just failed. The last two do not hold back a witness or a barred leader (`disks`).
 
 pub mod application;
+pub mod candidate;
 pub mod disks;
 pub mod handover;
 pub mod handover_policy;

@@ -4,10 +4,10 @@ use super::context::context_of;
 use super::event::SurvivorVerdict;
 use super::membership::{absence, voters};
 use super::owner::handover::Handover;
-use super::owner::{application, disks, handover_policy, successor, vip_watch};
+use super::owner::{disks, handover_policy, successor, vip_watch};
 use super::{
     BackendAvailability, CheckCounts, CheckSnapshot, Controller, FaultTolerance, LagPolicy,
-    NodeReport, OwnerState, RaftStatus, TakeoverRefusal, VoterChangeRefusal, direct,
+    NodeReport, OwnerState, RaftStatus, TakeoverRefusal, Urgency, VoterChangeRefusal, direct,
 };
 use crate::base::id::{NodeId, ServerId};
 use crate::base::time::Instant;
@@ -241,11 +241,6 @@ impl Controller {
         context_of!(self).local_connections()
     }
 
-    /// The node that would get the VIP from a draining owner.
-    pub fn drain_successor(&self) -> Option<NodeId> {
-        application::drain_successor(&context_of!(self))
-    }
-
     /// Which servers serve their clients, whatever their verdicts.
     pub fn serving(&self, now: Instant) -> Serving {
         self.failures.serving(now)
@@ -284,11 +279,6 @@ impl Controller {
         absence::delays_stop(&context_of!(self), now, since)
     }
 
-    /// The successor of a stopping leader.
-    pub fn successor_at_shutdown(&self) -> Option<NodeId> {
-        successor::at_shutdown(&context_of!(self))
-    }
-
     /// On the leader, checks whether the proxy's connections would survive a planned move to `to`.
     ///
     /// # Errors
@@ -297,14 +287,9 @@ impl Controller {
         handover_policy::check_carry_over(&context_of!(self), to)
     }
 
-    /// The best ready successor.
-    pub fn best_successor(&self) -> Option<NodeId> {
-        successor::best(&context_of!(self))
-    }
-
-    /// The successor when the VIP cannot stay here.
-    pub fn fallback_successor(&self) -> Option<NodeId> {
-        successor::fallback(&context_of!(self))
+    /// The node that would get the VIP in a move with this urgency.
+    pub fn successor(&self, urgency: Urgency) -> Option<NodeId> {
+        successor::choose(&context_of!(self), urgency)
     }
 
     /// Checks whether a user may move the VIP to `node`.

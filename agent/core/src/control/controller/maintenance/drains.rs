@@ -4,9 +4,9 @@
 use crate::base::id::{NodeId, ServerId};
 use crate::base::time::{Instant, Timestamp, scan_pause};
 use crate::control::controller::context::Context;
-use crate::control::controller::owner::application;
+use crate::control::controller::owner::successor;
 use crate::control::controller::proposal::Proposal;
-use crate::control::controller::{Action, direct};
+use crate::control::controller::{Action, Urgency, direct};
 use crate::control::direct::Planner;
 use crate::model::AdminState;
 use crate::state::command::{AdminTarget, Command, DrainEnd};
@@ -135,7 +135,7 @@ impl Drains {
             .get(&node)
             .filter(|_| cx.is_draining_owner());
         let overdue = own.filter(|drain| ended(drain, false, wall).is_some());
-        let to = overdue.and_then(|_| application::drain_successor(cx));
+        let to = overdue.and_then(|_| successor::choose(cx, Urgency::Planned));
         let owner = own.map(|_| DrainingOwner {
             node,
             is_idle: cx.local_connections() == Some(0),

@@ -10,6 +10,7 @@
 use crate::base::id::NodeId;
 use crate::base::time::Instant;
 use crate::base::version::RecordVersion;
+use crate::control::controller::Urgency;
 use crate::control::controller::context::Context;
 use crate::control::controller::owner::successor;
 use std::time::Duration;
@@ -49,7 +50,7 @@ pub fn must_shrink(cx: &Context<'_>, now: Instant, this_node_stops: bool) -> boo
         && cx.ownership.holding().is_some()
         && !cx.is_only_voter()
         && !cx.is_quorum(stays)
-        && (!this_node_stops || successor::at_shutdown(cx).is_some())
+        && (!this_node_stops || successor::choose(cx, Urgency::SHUTDOWN).is_some())
 }
 
 /// Whether this node, which began to stop at `since`, must keep running for now.

@@ -8,7 +8,7 @@ use crate::base::id::NodeId;
 use crate::base::time::Instant;
 use crate::control::controller::context::Context;
 use crate::control::controller::owner::successor;
-use crate::control::controller::{FaultTolerance, NodeReport};
+use crate::control::controller::{FaultTolerance, NodeReport, Urgency};
 use crate::control::vip_check::{ApplicationPhase, ObstacleKind, VipCheckState};
 use crate::model::{ClusterConfig, OnQuorumLoss};
 use std::collections::BTreeSet;
@@ -114,7 +114,7 @@ pub fn voters_with_an_owner(
     if cx.own.eligible
         || !settled
         || !has_servers_without_vip(cx)
-        || successor::fallback(cx).is_some()
+        || successor::choose(cx, Urgency::Forced).is_some()
     {
         return None;
     }

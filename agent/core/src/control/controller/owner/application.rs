@@ -2,6 +2,7 @@
 //!
 //! Both are preferences. Such a node stays eligible, and serves if no better node can.
 
+use super::candidate::{Candidate, Urgency};
 use super::successor;
 use crate::base::id::NodeId;
 use crate::base::time::Instant;
@@ -9,11 +10,6 @@ use crate::control::controller::HandoverReason;
 use crate::control::controller::context::Context;
 use crate::model::AdminState;
 use crate::state::command::DrainEnd;
-
-/// The node that would get the VIP from a draining owner.
-pub fn drain_successor(cx: &Context<'_>) -> Option<NodeId> {
-    successor::best(cx).filter(|to| would_keep_vip(cx, *to))
-}
 
 /// The handover of an owner whose drain has reached its deadline, or of a leader that has just
 /// been elected although another node would serve better.
@@ -24,18 +20,21 @@ pub fn handover(cx: &Context<'_>, now: Instant) -> Option<(NodeId, HandoverReaso
             .node_admin
             .get(&me)
             .filter(|drain| drain.ended == Some(DrainEnd::Deadline))?;
-        return Some((drain_successor(cx)?, HandoverReason::Drained));
+        let to = successor::choose(cx, Urgency::Planned)?;
+        return Some((to, HandoverReason::Drained));
     }
     if !is_reluctant(cx, now) {
         return None;
     }
-    let rank = |node| (cx.facts.admin_of(node), cx.is_warming(node));
-    let to =
-        successor::fallback(cx).filter(|to| rank(*to) < rank(me) && would_keep_vip(cx, *to))?;
-    Some(match cx.facts.admin_of(me) == AdminState::Ready {
-        true => (to, HandoverReason::Warming),
-        false => (to, HandoverReason::Drained),
-    })
+    let to = successor::choose(cx, Urgency::Forced)?;
+    let reason = if cx.facts.admin_of(me) == AdminState::Ready {
+        HandoverReason::Warming
+    } else {
+        HandoverReason::Drained
+    };
+    Candidate::of(cx, to)
+        .serves_better(cx)
+        .then_some((to, reason))
 }
 
 /// Whether a new leader leaves the VIP alone, because it is about to hand over or a better node
@@ -61,13 +60,4 @@ fn is_reluctant(cx: &Context<'_>, now: Instant) -> bool {
             .leaders
             .last_handover()
             .is_none_or(|(_, term)| term.saturating_add(1) < cx.raft.term)
-}
-
-/// Whether a handover to `node` can start, and the VIP would not come straight back.
-fn would_keep_vip(cx: &Context<'_>, node: NodeId) -> bool {
-    !(cx.gave_up_vip(node)
-        || cx.segments().is_off_segment(node)
-        || successor::vote_transfer_may_stall(cx, node)
-        || cx.lacks_write_quorum()
-        || (cx.survival.awaits_segment() && cx.reaches_no_host(node)))
 }

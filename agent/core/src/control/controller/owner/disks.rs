@@ -3,6 +3,7 @@
 //! A node that cannot write casts no vote and stores no entry, but a lease needs no disk. The owner
 //! can therefore serve for as long as a quorum of agents runs.
 
+use super::candidate::{Candidate, Urgency};
 use super::{successor, takeover};
 use crate::base::id::NodeId;
 use crate::base::time::Instant;
@@ -57,7 +58,7 @@ pub fn replacement_target(cx: &Context<'_>) -> Option<NodeId> {
     }
     cx.other_voters()
         .filter(|n| cx.raft.votes_throughout(*n) && handover.can_write(*n) == Some(true))
-        .min_by_key(|n| (!cx.is_possible_owner(*n), successor::rank(cx, *n)))
+        .min_by_key(|n| (!cx.is_possible_owner(*n), Candidate::of(cx, *n)))
 }
 
 /// Whether an agent whose Raft log has failed should keep running, because it owns the VIP, hands
@@ -80,7 +81,8 @@ pub fn is_needed_without_log(cx: &Context<'_>, now: Instant, can_restart: bool) 
             .is_none_or(|at| now < at + TRANSFER_GRACE);
     }
     // An exit resets the connections, so it is right only where no handover will follow.
-    let will_hand_over = successor::fallback(cx).is_some() && !cx.lacks_write_quorum();
+    let will_hand_over =
+        successor::choose(cx, Urgency::Forced).is_some() && !cx.lacks_write_quorum();
     let is_starting = |node| cx.refusal_of(node) == Some(LeaseRefusal::JustStarted);
     let awaits_voter = cx.other_voters().any(is_starting);
     let restart_helps = can_restart && !awaits_voter && !cx.lacks_write_quorum_if(true);

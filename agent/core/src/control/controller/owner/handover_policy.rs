@@ -3,10 +3,11 @@
 
 use super::{application, shortage, successor};
 use crate::base::id::NodeId;
-use crate::base::time::{Instant, Timestamp};
+use crate::base::time::Instant;
 use crate::control::carry_over::{self, ResetCause};
 use crate::control::controller::context::Context;
-use crate::control::controller::{HandoverReason, ObstacleKind};
+use crate::control::controller::{HandoverReason, ObstacleKind, Urgency};
+use crate::control::drill;
 use crate::control::survivor::SegmentFault;
 use crate::model::{AdminState, Failback, Role};
 use std::time::Duration;
@@ -29,11 +30,13 @@ impl HandoverPolicy {
         &mut self,
         cx: &Context<'_>,
         now: Instant,
-        wall: Timestamp,
     ) -> Option<(Option<NodeId>, HandoverReason)> {
         let settled = now.saturating_since(cx.led_since) > cx.settings.failover_timeout * 2;
         if log_is_stuck(cx, now) {
-            return Some((successor::fallback(cx), HandoverReason::LogStuck));
+            return Some((
+                successor::choose(cx, Urgency::Forced),
+                HandoverReason::LogStuck,
+            ));
         }
         if settled
             && now.saturating_since(cx.quorum_seen) > cx.settings.failover_timeout * 2
@@ -53,7 +56,7 @@ impl HandoverPolicy {
             HandoverReason::Witness
         } else if !cx.own.eligible
             && (settled || cx.ownership.holding().is_none_or(|h| h.last_resort))
-            && !shortage::delays_handover(cx, now, wall)
+            && !shortage::delays_handover(cx, now)
         {
             // A leader that has never been able to serve only prolongs the outage by waiting.
             let why = cx.own.why_not.clone();
@@ -70,42 +73,33 @@ impl HandoverPolicy {
             .get(&cx.settings.me)
             .filter(|a| a.state == AdminState::Maintenance)
         {
-            // Moving the VIP to another node in maintenance, or off its segment, gains nothing.
-            let to = successor::fallback(cx)
-                .filter(|to| !cx.segments().is_off_segment(*to))
-                .filter(|to| cx.facts.admin_of(*to) < AdminState::Maintenance);
+            let to = successor::choose(cx, Urgency::Needed);
             let (who, node) = (order.by.clone(), cx.facts.node_name(cx.settings.me));
             return to.map(|to| (Some(to), HandoverReason::Administrative { who, node }));
-        } else if let Some(to) = patch_successor(cx, wall) {
+        } else if let Some(to) = patch_successor(cx) {
             return Some((Some(to), HandoverReason::Patch));
         } else if let Some((to, reason)) = application::handover(cx, now) {
             return Some((Some(to), reason));
         } else {
             return self
-                .failback(cx, now, wall)
+                .failback(cx, now)
                 .map(|to| (Some(to), HandoverReason::Failback));
         };
-        let to = match successor::fallback(cx) {
-            None if settled => successor::better_last_resort(cx),
-            to => to,
+        // A last resort must wait until every eligible node has had the time to report.
+        let urgency = if settled {
+            successor::urgency_of_ineligible(cx)
+        } else {
+            Urgency::Forced
         };
-        to.map(|to| (Some(to), wanted))
+        successor::choose(cx, urgency).map(|to| (Some(to), wanted))
     }
 
-    fn failback(&mut self, cx: &Context<'_>, now: Instant, wall: Timestamp) -> Option<NodeId> {
+    fn failback(&mut self, cx: &Context<'_>, now: Instant) -> Option<NodeId> {
         let Failback::Auto { prefer, hold_down } = &cx.facts.config.failback else {
             return None;
         };
         let preferred = cx.facts.member_named(prefer)?.id;
-        if preferred == cx.settings.me
-            || cx.gave_up_vip(preferred)
-            || cx.segments().is_off_segment(preferred)
-            || cx.is_warming(preferred)
-            || crate::control::drill::is_running(&cx.facts)
-            || !successor::all(cx).any(|n| n == preferred && cx.facts.may_lead(n))
-            // After a relapse, the VIP could not leave that node again.
-            || shortage::recent_owners(cx, wall).any(|name| name == prefer)
-        {
+        if !successor::accepts(cx, preferred, Urgency::Optional) || drill::is_running(&cx.facts) {
             self.preferred_since = None;
             return None;
         }
@@ -146,15 +140,16 @@ pub fn check_carry_over(cx: &Context<'_>, to: NodeId) -> Result<(), ResetCause> 
 
 /// The node that gets the VIP at the start of a drain for maintenance. Where the move would reset
 /// the connections, the VIP stays until the drain has ended.
-fn patch_successor(cx: &Context<'_>, wall: Timestamp) -> Option<NodeId> {
+fn patch_successor(cx: &Context<'_>) -> Option<NodeId> {
     let drain = cx.facts.node_admin.get(&cx.settings.me)?;
     if !drain.precedes_maintenance()
         || !carry_over::may_move_first(&cx.facts.config)
-        || wall < drain.since + PATCH_DELAY
+        || cx.wall < drain.since + PATCH_DELAY
     {
         return None;
     }
-    application::drain_successor(cx).filter(|to| carries_over(cx, *to, &HandoverReason::Patch))
+    successor::choose(cx, Urgency::Planned)
+        .filter(|to| carries_over(cx, *to, &HandoverReason::Patch))
 }
 
 /// Whether the log has stalled for so long that another leader should try. An owner without a
@@ -162,12 +157,12 @@ fn patch_successor(cx: &Context<'_>, wall: Timestamp) -> Option<NodeId> {
 pub fn log_is_stuck(cx: &Context<'_>, now: Instant) -> bool {
     cx.raft.committed < cx.raft.last_log
         && now.saturating_since(cx.log_moved) > cx.settings.log_stall_max
-        && (cx.ownership.holding().is_none() || successor::fallback(cx).is_some())
+        && (cx.ownership.holding().is_none() || successor::choose(cx, Urgency::Forced).is_some())
 }
 
 /// Whether nothing answers this leader on the segment, and its successor is worth a try.
 fn is_worse_connected_than_successor(cx: &Context<'_>, now: Instant) -> bool {
     cx.survival.is_cut_off(now)
-        && successor::fallback(cx)
+        && successor::choose(cx, Urgency::Forced)
             .is_some_and(|to| !cx.reaches_no_host(to) || now > cx.led_since + BLIND_HANDOVER_AFTER)
 }

@@ -3,7 +3,7 @@
 //! Its open sessions still work, and not every handover keeps them. The clients' load may also be the
 //! cause, and would then exhaust each owner in turn.
 
-use crate::base::time::{Instant, Timestamp};
+use crate::base::time::Instant;
 use crate::control::controller::context::Context;
 use crate::state::events::typed::{HandoverCause, TypedEvent};
 use std::time::Duration;
@@ -20,7 +20,7 @@ pub fn began_as_leader(cx: &Context<'_>) -> Option<Instant> {
 }
 
 /// Whether this leader has run out of sockets, and must not hand over for that yet.
-pub fn delays_handover(cx: &Context<'_>, now: Instant, wall: Timestamp) -> bool {
+pub fn delays_handover(cx: &Context<'_>, now: Instant) -> bool {
     let Some(since) = began_as_leader(cx) else {
         return false;
     };
@@ -28,11 +28,12 @@ pub fn delays_handover(cx: &Context<'_>, now: Instant, wall: Timestamp) -> bool 
     let own = cx.leaders.last_shortage_handover();
     now < since + HAND_OVER_AFTER
         || own.is_some_and(|at| now < at + HOLD_DOWN)
-        || recent_owners(cx, wall).next().is_some()
+        || recent_owners(cx).next().is_some()
 }
 
 /// The names of the nodes that have handed over for a lack of sockets within the hold-down.
-pub fn recent_owners<'a>(cx: &Context<'a>, wall: Timestamp) -> impl Iterator<Item = &'a str> {
+pub fn recent_owners<'a>(cx: &Context<'a>) -> impl Iterator<Item = &'a str> {
+    let wall = cx.wall;
     let events = cx.inputs.facts.events.kept();
     // Another node's clock may be ahead of this one.
     let recent =

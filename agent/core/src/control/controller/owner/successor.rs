@@ -1,12 +1,11 @@
 //! Chooses the node that gets the VIP in a handover.
 
+use super::candidate::{Candidate, Urgency};
 use crate::base::id::NodeId;
 use crate::base::time::Instant;
 use crate::control::controller::context::Context;
-use crate::control::vip_check::{ObstacleKind, VipCheckState};
+use crate::control::vip_check::VipCheckState;
 use crate::model::{AdminState, Role};
-use std::cmp::Reverse;
-use std::collections::BTreeSet;
 
 /// Why a user may not move the VIP to a node.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -42,74 +41,44 @@ fn attribution(user: &str) -> String {
     }
 }
 
-/// A node whose check fails, but which would serve better than this one. Only the leader can
-/// own the VIP, so it must make way for that node.
-pub fn better_last_resort(cx: &Context<'_>) -> Option<NodeId> {
-    let worst = match (cx.settings.role, cx.own.vip_check()) {
-        (Role::Witness, _) | (_, Some(VipCheckState::Barred)) => VipCheckState::Impaired,
-        (_, Some(VipCheckState::Impaired)) => VipCheckState::Failing,
-        _ => return None,
-    };
-    best_failing(cx, worst)
+/// The best candidate, if it suits the urgency. A move never passes over a better node.
+pub fn choose(cx: &Context<'_>, urgency: Urgency) -> Option<NodeId> {
+    let best = candidates(cx).min()?;
+    best.suits(cx, urgency).then_some(best.node)
 }
 
-/// The successor of a stopping leader. A node whose check fails will do, because a sole voter
-/// would otherwise take the quorum with it.
-pub fn at_shutdown(cx: &Context<'_>) -> Option<NodeId> {
-    fallback(cx).or_else(|| best_failing(cx, VipCheckState::Barred))
+/// Whether a move with this urgency may go to `node`, although another node may be better.
+pub fn accepts(cx: &Context<'_>, node: NodeId, urgency: Urgency) -> bool {
+    is_electable(cx, node) && Candidate::of(cx, node).suits(cx, urgency)
 }
 
-/// The best node that the checks of the virtual IPs make ineligible, with `worst` as the limit.
-fn best_failing(cx: &Context<'_>, worst: VipCheckState) -> Option<NodeId> {
-    let ranked = electable_servers(cx).filter_map(|n| {
-        let report = cx.term.reports.get(&n)?;
-        // A disk that seems full may still take a vote, and so may a node without sockets.
-        let is_impaired = report.obstacle == ObstacleKind::Disk || report.lacks_sockets;
-        let state = report
-            .vip_check()
-            .or(is_impaired.then_some(VipCheckState::Impaired))?;
-        (state <= worst).then(|| (state, cx.facts.admin_of(n), n))
-    });
-    ranked.min().map(|(_, _, node)| node)
+pub fn candidates(cx: &Context<'_>) -> impl Iterator<Item = Candidate> {
+    let electable = cx.other_members().filter(|node| is_electable(cx, *node));
+    electable.map(|node| Candidate::of(cx, node))
+}
+
+/// The urgency of a leader that cannot serve. Only the leader can own the VIP, so it must make way
+/// even for a node that merely has a lesser obstacle.
+pub fn urgency_of_ineligible(cx: &Context<'_>) -> Urgency {
+    match (cx.settings.role, cx.own.vip_check()) {
+        (Role::Witness, _) | (_, Some(VipCheckState::Barred)) => {
+            Urgency::LastResort(VipCheckState::Impaired)
+        }
+        (_, Some(VipCheckState::Impaired)) => Urgency::LastResort(VipCheckState::Failing),
+        _ => Urgency::Forced,
+    }
 }
 
 /// The survivor, once it can be elected. As the leader, it keeps its connections and its verdicts.
 pub fn survivor(cx: &Context<'_>, now: Instant) -> Option<NodeId> {
     let node = cx.survival.offered_to(cx, now)?;
     let has_log = cx.raft.matched.get(&node) >= Some(&cx.raft.committed);
-    (has_log && all(cx).any(|n| n == node)).then_some(node)
+    (has_log && accepts(cx, node, Urgency::Forced)).then_some(node)
 }
 
 pub fn is_any_known(cx: &Context<'_>) -> bool {
     cx.other_voters()
         .any(|n| cx.term.reports.get(&n).is_some_and(|r| r.eligible))
-}
-
-/// The best ready successor.
-pub fn best(cx: &Context<'_>) -> Option<NodeId> {
-    fallback(cx).filter(|n| cx.facts.may_lead(*n) && !cx.segments().is_off_segment(*n))
-}
-
-/// The successor when the VIP cannot stay here. It may be drained or in maintenance, because
-/// such a node can still forward, which is better than an outage.
-pub fn fallback(cx: &Context<'_>) -> Option<NodeId> {
-    all(cx).min_by_key(|n| rank(cx, *n))
-}
-
-/// Orders the successors, with the best one first.
-pub fn rank(cx: &Context<'_>, node: NodeId) -> impl Ord + use<> {
-    // The node with the longest log takes over fastest.
-    let matched = cx.raft.matched.get(&node).copied().unwrap_or(0);
-    (
-        cx.segments().is_off_segment(node),
-        cx.survival.awaits_segment() && cx.reaches_no_host(node),
-        cx.facts.admin_of(node),
-        vote_transfer_may_stall(cx, node),
-        cx.gave_up_vip(node),
-        cx.is_warming(node),
-        Reverse(matched),
-        node,
-    )
 }
 
 /// Checks whether a user may move the VIP to `node`.
@@ -118,7 +87,7 @@ pub fn may_take_over(cx: &Context<'_>, node: NodeId) -> Result<(), TakeoverRefus
     if !cx.facts.is_server(node) {
         return Err(TakeoverRefusal::Witness { name });
     }
-    if !cx.raft.votes_throughout(node) && !is_successor_without_vote(cx, node) {
+    if !cx.raft.votes_throughout(node) && !can_receive_vote(cx, cx.newest_lease(), node) {
         return Err(TakeoverRefusal::NotVoter { name });
     }
     check_admin_state(cx, node, &name)?;
@@ -143,7 +112,8 @@ fn check_admin_state(cx: &Context<'_>, node: NodeId, name: &str) -> Result<(), T
     };
     let (name, by) = (name.to_owned(), order.by.clone());
     let me = cx.settings.me;
-    let another_is_ready = (cx.own.eligible && cx.facts.may_lead(me)) || best(cx).is_some();
+    let another_is_ready =
+        (cx.own.eligible && cx.facts.may_lead(me)) || choose(cx, Urgency::Advisable).is_some();
     match order.state {
         AdminState::Maintenance => Err(TakeoverRefusal::InMaintenance { name, by }),
         AdminState::Drain if another_is_ready => Err(TakeoverRefusal::Drained { name, by }),
@@ -151,27 +121,13 @@ fn check_admin_state(cx: &Context<'_>, node: NodeId, name: &str) -> Result<(), T
     }
 }
 
-/// The electable servers that are eligible.
-pub fn all(cx: &Context<'_>) -> impl Iterator<Item = NodeId> {
-    electable_servers(cx).filter(|n| cx.term.reports.get(n).is_some_and(|r| r.eligible))
-}
-
-/// Reachable servers: the voters, and the learners to which a sole voter can move its vote.
-fn electable_servers(cx: &Context<'_>) -> impl Iterator<Item = NodeId> {
-    let silent = cx.unreachable();
-    let voters: BTreeSet<NodeId> = cx.other_voters().collect();
-    let learners = cx.raft.learners.iter().copied();
-    let could_vote = learners.filter(|n| is_successor_without_vote(cx, *n));
-    voters
-        .into_iter()
-        .filter(move |n| !silent.contains(n) && cx.raft.votes_throughout(*n))
-        .chain(could_vote)
-        .filter(|n| cx.facts.is_server(*n) && !cx.is_stopping(*n))
-}
-
-/// Whether this sole voter could move its vote to `node`, as of the latest lease.
-fn is_successor_without_vote(cx: &Context<'_>, node: NodeId) -> bool {
-    can_receive_vote(cx, cx.newest_lease(), node)
+/// Whether `node` is another reachable server that votes, or can get this sole voter's vote.
+fn is_electable(cx: &Context<'_>, node: NodeId) -> bool {
+    let votes = cx.raft.votes_throughout(node) && cx.unreachable_nodes().all(|n| n != node);
+    (votes || can_receive_vote(cx, cx.newest_lease(), node))
+        && node != cx.settings.me
+        && cx.facts.is_server(node)
+        && !cx.is_stopping(node)
 }
 
 /// Whether a handover would move the only vote over an unstable link. That change cannot be

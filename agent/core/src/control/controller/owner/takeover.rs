@@ -2,6 +2,7 @@
 
 use super::{shortage, successor};
 use crate::base::time::Instant;
+use crate::control::controller::Urgency;
 use crate::control::controller::context::Context;
 use crate::control::controller::inputs::Inputs;
 use crate::control::vip_check::VipCheckState;
@@ -32,7 +33,7 @@ pub fn may_own_vip(cx: &Context<'_>) -> bool {
             || cx.answers_for_vip()
             // A lapse of the lease must not cause the handover that `shortage` delays.
             || shortage::began_as_leader(cx).is_some()
-            || successor::fallback(cx).is_none()
+            || successor::choose(cx, Urgency::Forced).is_none()
             || cx.lacks_write_quorum())
 }
 
@@ -50,13 +51,19 @@ pub fn checks_permit_vip(cx: &Context<'_>, now: Instant) -> bool {
     }
     match state {
         None => true,
-        Some(VipCheckState::Impaired) if successor::better_last_resort(cx).is_some() => false,
+        Some(VipCheckState::Impaired) if has_better_last_resort(cx) => false,
         // By then every running node has reported whether it can take over.
         Some(VipCheckState::Failing | VipCheckState::Impaired) => {
             now.saturating_since(cx.led_since) > cx.settings.failover_timeout * 2
         }
         Some(VipCheckState::Pending | VipCheckState::Barred) => false,
     }
+}
+
+/// An eligible node does not count here, because [`may_own_vip`] has the exceptions for it.
+fn has_better_last_resort(cx: &Context<'_>) -> bool {
+    let urgency = successor::urgency_of_ineligible(cx);
+    successor::candidates(cx).any(|c| c.suits(cx, urgency) && !c.suits(cx, Urgency::Forced))
 }
 
 pub fn reason(cx: &Context<'_>) -> String {

@@ -27,12 +27,11 @@ use super::successor;
 use crate::base::id::{Epoch, NodeId};
 use crate::base::time::{Instant, Timestamp};
 use crate::control::controller::context::Context;
-use crate::control::controller::{HandoverReason, NodeReport};
+use crate::control::controller::{HandoverReason, NodeReport, Urgency};
 use crate::control::vip_probe;
 use crate::control::vip_probe::{
     ProbeContext, ProbeFailure, ProbeFault, VipFault, VipObservation, VipVerdict,
 };
-use crate::model::AdminState;
 use crate::model::native::REACHABLE_WITHIN;
 use crate::state::Facts;
 use crate::state::events::EventKind;
@@ -396,8 +395,7 @@ impl VipWatch {
         };
     }
 
-    /// A report from an earlier epoch may predate the node's own handover. A node in maintenance
-    /// would hand the VIP straight back.
+    /// A report from an earlier epoch may predate the node's own handover.
     fn untried_successor(
         &self,
         cx: &Context<'_>,
@@ -405,15 +403,17 @@ impl VipWatch {
         attempt: Attempt,
         accepts: impl Fn(&VipObservation) -> bool,
     ) -> Option<NodeId> {
-        let is_untried = |node: &NodeId| {
-            let seen = cx.term.reports.get(node).map(|r| &r.vip_probe);
+        let untried = successor::candidates(cx).filter(|candidate| {
+            let seen = cx.term.reports.get(&candidate.node).map(|r| &r.vip_probe);
             seen.is_some_and(|seen| seen.epoch == epoch && accepts(seen))
-                && !self.tried.contains_key(&(*node, attempt))
-                && !cx.segments().is_off_segment(*node)
-                && cx.facts.admin_of(*node) < AdminState::Maintenance
-        };
-        let untried = successor::all(cx).filter(is_untried);
-        untried.min_by_key(|node| (cx.facts.admin_of(*node), *node))
+                && !self.tried.contains_key(&(candidate.node, attempt))
+                && candidate.suits(cx, Urgency::Needed)
+        });
+        Some(
+            untried
+                .min_by_key(|c| (cx.facts.admin_of(c.node), c.node))?
+                .node,
+        )
     }
 }
 

@@ -172,5 +172,5 @@ fn a_warming_node_is_the_last_successor_but_accepts_a_handover() {
     assert!(node.c.holding().is_some());
     node.healthy = warming();
     node.answer(2, lease);
-    assert_eq!(node.c.best_successor(), Some(n(3)));
+    assert_eq!(node.c.successor(Urgency::Advisable), Some(n(3)));
 }

@@ -77,7 +77,10 @@ fn witness_falls_back_to_a_drained_server() {
     let lease = sent(&node.lead(5)).unwrap();
     node.answer_all(&[1, 2], lease);
     assert_eq!(
-        (node.c.best_successor(), node.c.handing_over_to()),
+        (
+            node.c.successor(Urgency::Advisable),
+            node.c.handing_over_to()
+        ),
         (None, Some(n(2)))
     );
 }
@@ -95,7 +98,7 @@ fn ready_node_hands_over_to_a_drained_node_only_on_request() {
         None,
         "it would hand it back at once"
     );
-    let to = node.c.fallback_successor();
+    let to = node.c.successor(Urgency::Forced);
     assert_eq!(to, Some(n(2)));
     node.feed(Event::MoveLeader {
         to,
@@ -107,7 +110,7 @@ fn ready_node_hands_over_to_a_drained_node_only_on_request() {
 #[test]
 fn restarted_node_is_no_successor_until_it_grants_the_lease() {
     let mut node = Node::holding();
-    assert_eq!(node.c.best_successor(), Some(n(2)));
+    assert_eq!(node.c.successor(Urgency::Advisable), Some(n(2)));
     let lease = sent(&node.wait(EVERY)).unwrap();
     node.feed(Event::LeaseAnswered {
         from: n(2),
@@ -115,9 +118,9 @@ fn restarted_node_is_no_successor_until_it_grants_the_lease() {
         result: Err(LeaseRefusal::JustStarted),
         report: node.healthy.clone(),
     });
-    assert_eq!(node.c.best_successor(), None);
+    assert_eq!(node.c.successor(Urgency::Advisable), None);
     node.answer(2, lease);
-    assert_eq!(node.c.best_successor(), Some(n(2)));
+    assert_eq!(node.c.successor(Urgency::Advisable), Some(n(2)));
 }
 
 #[test]
@@ -164,7 +167,12 @@ fn maintenance_moves_the_vip_but_a_drain_does_not() {
 fn successors_rank_ready_then_drained_then_maintenance() {
     let mut node = Node::holding();
     node.renew(&[3]);
-    let successors = |node: &Node| (node.c.best_successor(), node.c.fallback_successor());
+    let successors = |node: &Node| {
+        (
+            node.c.successor(Urgency::Advisable),
+            node.c.successor(Urgency::Forced),
+        )
+    };
     node.set(2, AdminState::Drain);
     assert_eq!(successors(&node), (Some(n(3)), Some(n(3))));
     node.set(3, AdminState::Maintenance);

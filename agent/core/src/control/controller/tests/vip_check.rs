@@ -108,11 +108,11 @@ fn a_node_with_two_obstacles_ranks_last_as_last_resort() {
 fn a_stopping_leader_hands_over_although_the_check_fails_everywhere() {
     for why in [FAILING, BARRED, PENDING] {
         let node = leader(Role::Server, why, why);
-        assert_eq!(node.c.fallback_successor(), None, "{why}");
-        assert_eq!(node.c.successor_at_shutdown(), Some(n(2)), "{why}");
+        assert_eq!(node.c.successor(Urgency::Forced), None, "{why}");
+        assert_eq!(node.c.successor(Urgency::SHUTDOWN), Some(n(2)), "{why}");
     }
     let node = leader(Role::Server, FAILING, "its proxy has failed");
-    assert_eq!(node.c.successor_at_shutdown(), None);
+    assert_eq!(node.c.successor(Urgency::SHUTDOWN), None);
 }
 
 #[test]

@@ -344,7 +344,7 @@ fn change_without_a_quorum_names_the_missing_nodes() {
 #[test]
 fn sole_voter_moves_its_vote_before_leadership() {
     let mut led = Led::of(&[1], &[2]);
-    assert_eq!(led.node.c.fallback_successor(), Some(n(2)));
+    assert_eq!(led.node.c.successor(Urgency::Forced), Some(n(2)));
     let actions = led.node.move_leader(2, HandoverReason::Shutdown);
     let number = drop_number(&actions);
     let actions = led.node.feed(Event::Dropped { number });
@@ -437,7 +437,7 @@ fn a_sole_voter_hands_over_only_on_a_stable_link() {
 fn a_stopping_sole_voter_hands_over_on_a_lossy_link() {
     let mut led = sole_voter_with_lossy_learner();
     led.node.feed(Event::MoveLeader {
-        to: led.node.c.fallback_successor(),
+        to: led.node.c.successor(Urgency::Forced),
         reason: HandoverReason::Shutdown,
     });
     assert_eq!(led.node.c.handing_over_to(), Some(n(2)));

@@ -85,7 +85,7 @@ fn the_last_two_nodes_keep_the_voters_if_they_stop_together() {
     led.dies(3);
     led.pass(1000);
     assert_eq!(led.asked, []);
-    assert_eq!(led.node.c.successor_at_shutdown(), None);
+    assert_eq!(led.node.c.successor(Urgency::SHUTDOWN), None);
 }
 
 #[test]
@@ -103,5 +103,5 @@ fn a_stopping_owner_waits_until_it_can_move_the_only_vote() {
     (led.news.voters, led.news.learners) = (vec![set(&[1])], set(&[2, 3]));
     led.feed_news();
     assert!(!waits(&led));
-    assert_eq!(led.node.c.successor_at_shutdown(), Some(n(2)));
+    assert_eq!(led.node.c.successor(Urgency::SHUTDOWN), Some(n(2)));
 }
