@@ -19,14 +19,13 @@ use ha_core::base::hash::mix;
 use ha_core::base::id::ServerId;
 use ha_core::base::sync::lock;
 use ha_core::base::time::{Instant, Timestamp};
-use ha_core::control::carry_over::ProgressWatch;
 use ha_core::control::tickle::ClientConnection;
 use ha_core::model::Protocol;
 use ha_core::model::proxy_header::ProxiedAddresses;
 use ha_core::routing::close::CloseReason;
 use ha_core::routing::counters::SumCounter;
 use ha_core::routing::dispatch::Forward;
-use ha_core::routing::jobs::REVIEW_EVERY;
+use ha_core::routing::jobs::{JobWatch, REVIEW_EVERY};
 use ha_core::routing::journal::{JournalEntry, SessionEnd};
 use ha_core::routing::proxy_stats::{SessionFilter, SessionInfo};
 use ha_core::routing::view::{FrontendView, Routes};
@@ -82,7 +81,7 @@ struct ServerLink {
     sockets: Sockets,
     job: Job,
     /// Boxed, because only a former owner needs it.
-    progress: Option<Box<ProgressWatch>>,
+    progress: Option<Box<JobWatch>>,
 }
 
 impl SessionEntry {
@@ -324,10 +323,10 @@ impl SessionEntry {
         let first = !link.sockets.were_checked();
         let mut next = self.timers.check(self.protocol, &mut link.sockets, now)?;
         self.record_upload(link, at);
-        if !link.job.continues(at, &self.departure, &link.sockets) {
+        if !self.continues(link, now, at) {
             return Err(CloseReason::ServerDown);
         }
-        if self.departure.is_due() {
+        if self.departure.occasion().is_some() {
             next = next.min(REVIEW_EVERY.as_millis() as u32);
         }
         Ok((

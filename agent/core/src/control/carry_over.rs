@@ -12,13 +12,11 @@
 
 mod finishing;
 mod ledger;
-mod progress;
 #[cfg(test)]
 mod tests;
 
 pub use finishing::{FinishEnd, Finishing};
 pub use ledger::{Ledger, PassedConnection, PassedConnections};
-pub use progress::{Observation, Progress, ProgressWatch};
 
 use crate::base::id::ServerId;
 use crate::base::time::Timestamp;
@@ -95,7 +93,7 @@ pub struct CarriedSession {
     pub server: Option<ServerId>,
     /// The session has a slot of `server`, or waits for one. An idle HTTP session does neither.
     pub uses_slot: bool,
-    /// The session is [delivering](Progress::Delivering).
+    /// See [`crate::routing::jobs`].
     pub is_job: bool,
     pub started: Timestamp,
     pub bytes_in: u64,

@@ -28,7 +28,6 @@ mod job_wait;
 mod retry;
 mod step;
 
-pub use job_wait::{JOB_SHOWS_WITHIN, NEXT_BYTES_WITHIN, Upload};
 pub(crate) use retry::TURN_AROUND;
 pub use step::{
     AskAgent, BindingState, COMMIT_WAIT, DispatchContext, Forward, PendingBindings, QueueRequest,

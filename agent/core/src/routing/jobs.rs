@@ -1,22 +1,33 @@
-//! The rule of `on_down = "finish"`: which open TCP sessions outlast their server's failed checks,
-//! its warm-up, or their client's move.
+//! Decides whether a TCP session is a job. No other code does.
 //!
-//! A server that takes no new connection may just be busy, so each session is judged by its own
-//! evidence. One that is delivering a job continues. Any other is reset, so that its client
-//! reconnects to a usable server.
+//! ```text
+//!   SessionEvidence --classify--> Activity --patience of the Occasion--> Ruling
+//! ```
+//!
+//! The same evidence is the same activity on every occasion. The occasions differ only in the
+//! activities that they wait for, and in how long.
 
 use crate::base::time::Instant;
 use std::time::Duration;
 
-/// A client that sends this many bytes within [`BULK_WINDOW`] is sending a job.
+/// This many bytes within [`BULK_WINDOW`] are a document, and not a poll.
 pub const BULK_BYTES: u32 = 8 * 1024;
 pub const BULK_WINDOW: Duration = Duration::from_secs(30);
 /// The longest time for which a job continues on a down server. It equals the default idle timeout.
 pub const FINISH_WITHIN: Duration = Duration::from_secs(35 * 60);
 /// A machine that acknowledges nothing for this long is dead, and not frozen for a snapshot.
 pub const SILENCE_MAX: Duration = Duration::from_secs(12);
-/// The interval between two calls of [`JobWatch::continues`].
+/// The interval between two reviews of a session whose server is down, or whose client has moved.
 pub const REVIEW_EVERY: Duration = Duration::from_secs(1);
+/// The keepalive time of a client's connection after a move of the VIP. Without the probes, a
+/// network that drops the passed packets would look like an idle client.
+pub const CLIENT_KEEPALIVE: Duration = Duration::from_secs(8);
+/// Unanswered keepalive probes end a connection after the same time.
+const CLIENT_SILENCE_MAX: Duration = CLIENT_KEEPALIVE.saturating_mul(2);
+/// The time that a client gets for its first bytes.
+pub const JOB_SHOWS_WITHIN: Duration = Duration::from_secs(1);
+/// The time that a server gets for a reply, or for the next part of a download.
+const RESPONSE_WAIT: Duration = Duration::from_secs(10);
 
 const SLOT_SECONDS: u64 = 5;
 /// One more than the window needs, because the newest slot has only begun.
@@ -48,145 +59,157 @@ impl UploadMeter {
 
 /// What the proxy knows about one session.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Evidence {
-    /// The server is down, warms up or seems dead. Otherwise only the client has moved.
-    pub is_server_down: bool,
+pub struct SessionEvidence {
+    pub age: Duration,
     /// See [`UploadMeter::is_bulk`].
     pub is_bulk: bool,
+    /// All bytes that the server has sent.
+    pub downloaded: u64,
+    /// The time since the client's last bytes, if the server has sent none after them.
+    pub unanswered_for: Option<Duration>,
     pub has_client_closed: bool,
-    /// The client's bytes that the server has not acknowledged.
+    /// The client's bytes that no server has acknowledged.
     pub held_bytes: u32,
-    /// The server's machine answers, but its application does not read.
-    pub is_window_closed: bool,
-    /// The time since the server's last acknowledgement, while one is outstanding.
-    pub silent_for: Duration,
+    /// Those bytes pile up: the server's window is closed, or more arrive while there is no server.
+    pub is_backed_up: bool,
+    /// The server's bytes that the client has not acknowledged.
+    pub undelivered_bytes: u32,
+    /// The time since each side's last acknowledgement, while one is outstanding.
+    pub server_silent_for: Duration,
+    pub client_silent_for: Duration,
 }
 
-/// Follows one session from the moment at which `on_down` applies to it.
-#[derive(Clone, Copy, Debug)]
+impl SessionEvidence {
+    /// Such a session has relayed nothing, so one look decides, at any time.
+    pub fn is_job_without_server(&self) -> bool {
+        JobWatch::default().review(Instant::ZERO, Occasion::NoServer, self) == Ruling::Job
+    }
+}
+
+/// What a session is doing. The first that applies counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Activity {
+    /// The client sends a document. It may count that as printed in spite of a reset.
+    Uploading,
+    Downloading,
+    /// A small request has no reply yet, or the first one is still to come.
+    Requesting,
+    Idle,
+}
+
+/// Why a session would end unless it is a job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Occasion {
+    /// No server has taken the session.
+    NoServer,
+    /// Its server is down, warms up or seems dead, with `on_down = "finish"`.
+    ServerDown,
+    /// Its server is up, but the client has moved to another.
+    ClientMoved,
+    /// The VIP has moved, and the former owner wants to stop or to enter maintenance.
+    VipMoved,
+}
+
+impl Occasion {
+    /// How long the occasion waits for an activity. `Duration::MAX` leaves the limit to the caller.
+    fn patience(self, activity: Activity) -> Duration {
+        match (self, activity) {
+            (_, Activity::Idle) => Duration::ZERO,
+            // A server that takes no new connection may just be busy.
+            (Occasion::ServerDown, Activity::Uploading) => FINISH_WITHIN,
+            (_, Activity::Uploading) => Duration::MAX,
+            // Any other client sees the reset and connects again, so a poller leaves at once.
+            (Occasion::NoServer | Occasion::ServerDown, _) => Duration::ZERO,
+            (Occasion::ClientMoved, _) => Duration::ZERO,
+            (Occasion::VipMoved, _) => Duration::MAX,
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ruling {
+    Job,
+    NoJob,
+    /// The side that the occasion puts in doubt acknowledges nothing.
+    Stalled,
+}
+
+/// Follows one session from its first review.
+#[derive(Clone, Copy, Debug, Default)]
 pub struct JobWatch {
-    began: Instant,
-    backlog_at: Option<Instant>,
-    was_silent: bool,
+    /// The occasion of the last review, and since when it applies.
+    occasion: Option<(Occasion, Instant)>,
+    upload_backlog_until: Instant,
+    download_backlog_until: Instant,
+    /// The server's total when it last completed [`BULK_BYTES`].
+    downloaded: Option<u64>,
+    download_until: Instant,
+    /// When the client last owed no acknowledgement.
+    client_heard_at: Instant,
+    was_server_silent: bool,
 }
 
 impl JobWatch {
-    pub const fn new(now: Instant) -> JobWatch {
-        JobWatch {
-            began: now,
-            backlog_at: None,
-            was_silent: false,
+    pub fn review(&mut self, now: Instant, occasion: Occasion, seen: &SessionEvidence) -> Ruling {
+        let seen = &SessionEvidence {
+            is_backed_up: seen.is_backed_up && occasion != Occasion::VipMoved,
+            ..*seen
+        };
+        self.occasion.take_if(|(last, _)| *last != occasion);
+        let (_, began) = *self.occasion.get_or_insert((occasion, now));
+        let activity = self.classify(now, seen);
+
+        // After a pause, the last acknowledgement is old for one round trip, so it takes two reviews
+        // to prove the server's silence.
+        let is_server_silent = occasion == Occasion::ServerDown
+            && seen.held_bytes > 0
+            && seen.server_silent_for >= SILENCE_MAX;
+        let is_server_dead = is_server_silent && self.was_server_silent;
+        self.was_server_silent = is_server_silent;
+
+        if seen.client_silent_for.is_zero() || now == began {
+            self.client_heard_at = now;
+        }
+        // The delivery of a complete upload no longer needs its client.
+        let is_client_lost = occasion == Occasion::VipMoved
+            && !seen.has_client_closed
+            && seen.client_silent_for.min(now - self.client_heard_at) >= CLIENT_SILENCE_MAX;
+
+        if is_server_dead || is_client_lost {
+            Ruling::Stalled
+        } else if now - began < occasion.patience(activity) {
+            Ruling::Job
+        } else {
+            Ruling::NoJob
         }
     }
 
-    /// Whether the session continues until the next review.
-    pub fn continues(&mut self, now: Instant, seen: Evidence) -> bool {
-        if !seen.is_server_down {
-            // A healthy server may take as long as it needs for the job of a client that has moved.
-            self.began = now;
+    fn classify(&mut self, now: Instant, seen: &SessionEvidence) -> Activity {
+        // A few bytes that are merely in flight are a poll. After the last bytes of a backlog, the
+        // receiver needs time to read and confirm them, although they may have been sent long ago.
+        if seen.held_bytes >= BULK_BYTES || (seen.held_bytes > 0 && seen.is_backed_up) {
+            self.upload_backlog_until = now + BULK_WINDOW;
+        } else if seen.undelivered_bytes.saturating_add(seen.held_bytes) >= BULK_BYTES {
+            self.download_backlog_until = now + BULK_WINDOW;
         }
-        // A few bytes that are merely in flight are a poll or a small request.
-        if seen.held_bytes >= BULK_BYTES || (seen.held_bytes > 0 && seen.is_window_closed) {
-            self.backlog_at = Some(now);
+        let counted = self.downloaded.get_or_insert(seen.downloaded);
+        if seen.downloaded >= *counted + u64::from(BULK_BYTES) {
+            *counted = seen.downloaded;
+            self.download_until = now + RESPONSE_WAIT;
         }
-        // After its kernel has taken the last bytes, the application needs time to read and confirm
-        // them, although the client may have sent them long ago.
-        let has_backlog = self.backlog_at.is_some_and(|at| now < at + BULK_WINDOW);
-        let is_delivering = has_backlog || seen.has_client_closed || seen.is_bulk;
-
-        // After a pause, the last acknowledgement is old for one round trip, so it takes two reviews
-        // to prove silence.
-        let is_silent =
-            seen.is_server_down && seen.held_bytes > 0 && seen.silent_for >= SILENCE_MAX;
-        let is_dead = is_silent && self.was_silent;
-        self.was_silent = is_silent;
-
-        is_delivering && !is_dead && now < self.began + FINISH_WITHIN
+        let is_downloading = now < self.download_until;
+        let awaits_reply = seen.unanswered_for.is_some_and(|time| time < RESPONSE_WAIT);
+        if seen.is_bulk || seen.has_client_closed || now < self.upload_backlog_until {
+            Activity::Uploading
+        } else if is_downloading || now < self.download_backlog_until {
+            Activity::Downloading
+        } else if awaits_reply || seen.age < JOB_SHOWS_WITHIN {
+            Activity::Requesting
+        } else {
+            Activity::Idle
+        }
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::testing::at_ms;
-
-    /// The second in which a session on a down server is reset, given each second's evidence.
-    fn reset_at(mut describe: impl FnMut(u64, &mut Evidence)) -> Option<u64> {
-        let mut watch = JobWatch::new(at_ms(0));
-        (0..3600).find(|second| {
-            let mut seen = Evidence {
-                is_server_down: true,
-                ..Evidence::default()
-            };
-            describe(*second, &mut seen);
-            !watch.continues(at_ms(second * 1000), seen)
-        })
-    }
-
-    #[test]
-    fn an_idle_session_and_a_small_request_are_reset_at_once() {
-        assert_eq!(reset_at(|_, _| {}), Some(0));
-        assert_eq!(reset_at(|_, seen| seen.held_bytes = 200), Some(0));
-    }
-
-    #[test]
-    fn a_job_continues_for_35_minutes() {
-        let jobs: [fn(u64, &mut Evidence); 4] = [
-            |_, seen| seen.is_bulk = true,
-            |_, seen| seen.has_client_closed = true,
-            |_, seen| seen.held_bytes = 8192,
-            |_, seen| {
-                seen.held_bytes = 1;
-                seen.is_window_closed = true;
-            },
-        ];
-        assert_eq!(jobs.map(reset_at), [Some(2100); 4]);
-    }
-
-    #[test]
-    fn a_session_is_reset_once_its_job_is_over() {
-        assert_eq!(
-            reset_at(|second, seen| seen.is_bulk = second < 50),
-            Some(50)
-        );
-        let paper_out =
-            |second, seen: &mut Evidence| seen.held_bytes = if second <= 600 { 100_000 } else { 0 };
-        assert_eq!(reset_at(paper_out), Some(630));
-    }
-
-    #[test]
-    fn only_a_lasting_silence_of_a_down_server_ends_a_job() {
-        let job = |is_server_down, silence: fn(u64) -> u64| {
-            reset_at(|second, seen| {
-                seen.is_server_down = is_server_down;
-                seen.held_bytes = 100_000;
-                seen.silent_for = Duration::from_secs(silence(second));
-            })
-        };
-        assert_eq!(job(true, |second| 27 + second), Some(1));
-        assert_eq!(job(true, |second| second), Some(13));
-        assert_eq!(job(true, |second| second % 13), Some(2100));
-        assert_eq!(job(false, |second| second), None);
-    }
-
-    #[test]
-    fn bulk_is_8_kib_within_30_seconds_whenever_they_begin() {
-        for start in (0..10_000).step_by(250) {
-            let mut meter = UploadMeter::default();
-            meter.record(at_ms(start), 8191);
-            assert!(!meter.is_bulk(at_ms(start)));
-            meter.record(at_ms(start + 30_000), 1);
-            assert!(meter.is_bulk(at_ms(start + 30_000)));
-            assert!(!meter.is_bulk(at_ms(start + 35_000)));
-        }
-    }
-
-    #[test]
-    fn polls_never_add_up_to_bulk() {
-        let mut meter = UploadMeter::default();
-        for second in 0..600 {
-            meter.record(at_ms(second * 1000), 200);
-            assert!(!meter.is_bulk(at_ms(second * 1000)));
-        }
-    }
-}
+mod tests;

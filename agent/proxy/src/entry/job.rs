@@ -1,10 +1,11 @@
 //! Collects the evidence by which [`ha_core::routing::jobs`] judges a session.
 
-use super::side::Side;
-use super::timers::Sockets;
+use super::{ServerLink, SessionEntry, Side};
 use crate::tcp::state::StreamHandle;
 use ha_core::base::time::Instant;
-use ha_core::routing::jobs::{BULK_BYTES, Evidence, JobWatch, SILENCE_MAX, UploadMeter};
+use ha_core::routing::jobs::{
+    BULK_BYTES, JobWatch, Occasion, Ruling, SILENCE_MAX, SessionEvidence, UploadMeter,
+};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
@@ -31,8 +32,13 @@ impl Departure {
         self.has_client_moved.store(false, Relaxed);
     }
 
-    pub(super) fn is_due(&self) -> bool {
-        self.is_server_down.load(Relaxed) || self.has_client_moved.load(Relaxed)
+    pub(super) fn occasion(&self) -> Option<Occasion> {
+        if self.is_server_down.load(Relaxed) {
+            return Some(Occasion::ServerDown);
+        }
+        self.has_client_moved
+            .load(Relaxed)
+            .then_some(Occasion::ClientMoved)
     }
 }
 
@@ -66,60 +72,56 @@ impl Job {
         self.is_unanswered =
             last_sender == Side::Client && (self.is_unanswered || self.meter.is_bulk(now));
     }
+}
 
-    pub(super) fn is_bulk(&self, now: Instant) -> bool {
-        self.meter.is_bulk(now)
-    }
-
-    /// The client's bytes that the server has not acknowledged.
-    pub(super) fn held_bytes(&self, server: &StreamHandle) -> u32 {
-        let queued = server.send_queue().bytes;
-        if server.hides_queued_bytes() && self.is_unanswered {
-            queued.max(BULK_BYTES)
-        } else {
-            queued
+impl SessionEntry {
+    /// `now` is `at` on the worker's clock.
+    pub(super) fn evidence(&self, link: &ServerLink, now: u32, at: Instant) -> SessionEvidence {
+        let client = link.sockets.socket(Side::Client);
+        let server = link.sockets.socket(Side::Server);
+        let mut held_bytes = server.map_or(0, |socket| socket.send_queue().bytes);
+        if link.job.is_unanswered && server.is_some_and(StreamHandle::hides_queued_bytes) {
+            held_bytes = held_bytes.max(BULK_BYTES);
         }
-    }
-
-    /// Whether the session continues until its next check.
-    pub(super) fn continues(
-        &mut self,
-        now: Instant,
-        departure: &Departure,
-        sockets: &Sockets,
-    ) -> bool {
-        let Some(server) = sockets.socket(Side::Server) else {
-            return true;
-        };
-        let is_server_down = departure.is_server_down.load(Relaxed);
-        if std::mem::replace(&mut self.probes_often, is_server_down) != is_server_down {
-            // While no bytes are outstanding, only keepalive probes can find a dead machine.
-            let usual = sockets.keepalive(Side::Server);
-            server.keep_alive(if is_server_down {
-                usual.min(SILENCE_MAX)
-            } else {
-                usual
-            });
-        }
-        if !departure.is_due() {
-            self.watch = None;
-            return true;
-        }
-        let held_bytes = self.held_bytes(server);
-        let watch = self
-            .watch
-            .get_or_insert_with(|| Box::new(JobWatch::new(now)));
-        let silence = server.silent_for();
-        let seen = Evidence {
-            is_server_down,
-            is_bulk: self.meter.is_bulk(now),
-            has_client_closed: sockets
-                .socket(Side::Client)
-                .is_some_and(StreamHandle::peer_is_done),
+        let server_silence = server.and_then(StreamHandle::silent_for);
+        SessionEvidence {
+            age: at - self.began,
+            is_bulk: link.job.meter.is_bulk(at),
+            downloaded: self.bytes(Side::Server),
+            unanswered_for: (self.bytes.last_sender() == Side::Client)
+                .then(|| self.timers.idle_for(Side::Client, now)),
+            has_client_closed: client.is_some_and(StreamHandle::peer_is_done),
             held_bytes,
-            is_window_closed: silence == Some(Duration::ZERO),
-            silent_for: silence.unwrap_or_default(),
+            is_backed_up: server_silence == Some(Duration::ZERO),
+            undelivered_bytes: client.map_or(0, StreamHandle::unacknowledged),
+            server_silent_for: server_silence.unwrap_or_default(),
+            client_silent_for: client
+                .and_then(StreamHandle::silent_for)
+                .unwrap_or_default(),
+        }
+    }
+
+    /// Applies `on_down = "finish"`. Returns whether the session continues until its next check.
+    pub(super) fn continues(&self, link: &mut ServerLink, now: u32, at: Instant) -> bool {
+        let Some(server) = link.sockets.socket(Side::Server) else {
+            return true;
         };
-        watch.continues(now, seen)
+        let occasion = self.departure.occasion();
+        let is_server_down = occasion == Some(Occasion::ServerDown);
+        if std::mem::replace(&mut link.job.probes_often, is_server_down) != is_server_down {
+            // While no bytes are outstanding, only keepalive probes can find a dead machine.
+            let mut keepalive = link.sockets.keepalive(Side::Server);
+            if is_server_down {
+                keepalive = keepalive.min(SILENCE_MAX);
+            }
+            server.keep_alive(keepalive);
+        }
+        let Some(occasion) = occasion else {
+            link.job.watch = None;
+            return true;
+        };
+        let seen = self.evidence(link, now, at);
+        let watch = link.job.watch.get_or_insert_default();
+        watch.review(at, occasion, &seen) == Ruling::Job
     }
 }

@@ -7,9 +7,8 @@ use crate::platform::sockets as sys;
 use crate::worker::Worker;
 use ha_core::model::proxy_header;
 use ha_core::routing::close::CloseReason;
-use ha_core::routing::dispatch::{
-    Forward, JOB_SHOWS_WITHIN, NEXT_BYTES_WITHIN, StepResult, Upload,
-};
+use ha_core::routing::dispatch::{Forward, StepResult};
+use ha_core::routing::jobs::{JOB_SHOWS_WITHIN, SessionEvidence};
 use ha_os::source_ports;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -17,6 +16,9 @@ use std::time::Duration;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpSocket;
 use tokio::time::{Instant, sleep};
+
+/// The interval at which the upload of a client without a server is measured.
+const NEXT_BYTES_WITHIN: Duration = Duration::from_millis(250);
 
 impl Connector for Stream {
     type Server = Stream;
@@ -43,13 +45,13 @@ impl Connector for Stream {
             // Every byte has arrived before the end of the stream, so the end is read first.
             let is_finished = socket.peer_is_done();
             let bytes = socket.unread();
-            let is_growing = earlier.is_some_and(|earlier| (1..bytes).contains(&earlier));
-            let is_job = Upload {
-                bytes,
-                is_finished,
-                is_growing,
-            }
-            .is_job();
+            let seen = SessionEvidence {
+                held_bytes: bytes,
+                is_backed_up: earlier.is_some_and(|earlier| (1..bytes).contains(&earlier)),
+                has_client_closed: is_finished && bytes > 0,
+                ..SessionEvidence::default()
+            };
+            let is_job = seen.is_job_without_server();
             // Bytes that arrived during the retries may have done so at any time.
             let silent_since = if bytes == 0 { began } else { watched_since };
             let is_late = earlier == Some(bytes) && silent_since.elapsed() >= JOB_SHOWS_WITHIN;

@@ -10,10 +10,12 @@ use crate::cluster::sessions::Carried;
 use crate::cluster::traffic::address_of;
 use crate::cluster::universe::VIP;
 use ha_core::base::time::Instant;
-use ha_core::control::carry_over::{Observation, Progress, ProgressWatch, SessionOrder};
+use ha_core::control::carry_over::SessionOrder;
 use ha_core::control::controller::Event;
 use ha_core::model::{OnDown, Protocol};
-use ha_core::routing::jobs::{Evidence, JobWatch, REVIEW_EVERY, UploadMeter};
+use ha_core::routing::jobs::{
+    JobWatch, Occasion, REVIEW_EVERY, Ruling, SessionEvidence, UploadMeter,
+};
 use ha_core::routing::sticky_use::StickyUse;
 use ha_core::routing::view::View;
 use ha_node::environment::CarryOverHost as _;
@@ -32,7 +34,7 @@ pub(super) struct Session {
     /// Set while `on_down = "finish"` applies, with the time of the next review.
     watch: Option<(JobWatch, Instant)>,
     /// Set while the session runs after a move.
-    progress: Option<ProgressWatch>,
+    progress: Option<JobWatch>,
     was_carried: bool,
     was_server_down: bool,
     acknowledged_at: u64,
@@ -101,7 +103,7 @@ impl Session {
     }
 
     /// Returns what the proxy's sockets show afterwards.
-    fn send(&mut self, clock: Instant) -> Evidence {
+    fn send(&mut self, clock: Instant) -> SessionEvidence {
         let bytes = match self.accepted.activity.habit {
             Habit::Holds => 0,
             habit if habit.is_job() => JOB_BYTES,
@@ -125,21 +127,22 @@ impl Session {
         }
         // A small request fits into the receive buffer of an application that does not read.
         let is_window_closed = is_reached && is_stalled && self.route.is_job;
-        Evidence {
+        SessionEvidence {
+            age: Duration::from_millis(now() - self.route.opened_at),
             is_bulk: self.meter.is_bulk(clock),
             held_bytes: if is_window_closed || !is_reached {
                 bytes
             } else {
                 0
             },
-            is_window_closed,
-            silent_for: Duration::from_millis(now() - self.acknowledged_at),
-            ..Evidence::default()
+            is_backed_up: is_window_closed,
+            server_silent_for: Duration::from_millis(now() - self.acknowledged_at),
+            ..SessionEvidence::default()
         }
     }
 
     /// An idle connection and a closed window cause too few packets to count.
-    fn report_sign(&self, clock: Instant, view: &View, seen: Evidence) {
+    fn report_sign(&self, clock: Instant, view: &View, seen: SessionEvidence) {
         let server = self.route.server;
         let is_acknowledged = self.accepted.activity.habit != Habit::Holds && seen.held_bytes == 0;
         if is_acknowledged && view.routes.server(server).is_some_and(|(_, s)| s.silent) {
@@ -151,50 +154,49 @@ impl Session {
     }
 
     /// Decides whether a former owner lists the session as a job.
-    fn review_progress(&mut self, clock: Instant, seen: Evidence) {
+    fn review_progress(&mut self, clock: Instant, seen: SessionEvidence) {
         let entry = &self.accepted.entry;
         if !entry.host.sends_as_former_owner() {
             self.progress = None;
             return entry.update(|session| session.is_job = true);
         }
-        let observation = Observation {
-            age: Duration::from_millis(now() - self.route.opened_at),
-            is_bulk: seen.is_bulk,
-            queued_bytes: seen.held_bytes,
-            ..Observation::default()
-        };
-        let watch = self.progress.get_or_insert(ProgressWatch::new(clock, 0));
-        let is_job = watch.review(clock, observation) != Progress::Idle;
+        let watch = self.progress.get_or_insert_default();
+        let is_job = watch.review(clock, Occasion::VipMoved, &seen) != Ruling::NoJob;
         entry.update(|session| session.is_job = is_job);
     }
 
     /// Applies `on_down`, maintenance and the end of a drain.
-    fn continues(&mut self, clock: Instant, view: &View, mut seen: Evidence) -> bool {
+    fn continues(&mut self, clock: Instant, view: &View, seen: SessionEvidence) -> bool {
         let Some((backend, server)) = view.routes.server(self.route.server) else {
             return false;
         };
-        seen.is_server_down = backend.finishes_jobs_on(server);
+        let is_server_down = backend.finishes_jobs_on(server);
         let has_moved = match self.accepted.entry.order() {
             Some(SessionOrder::Expire | SessionOrder::Kill) => return false,
             Some(SessionOrder::Leave) => true,
             None => false,
         };
-        let is_cut = server.cut.is_some() && !seen.is_server_down;
+        let is_cut = server.cut.is_some() && !is_server_down;
         if is_cut || (has_moved && backend.on_down == OnDown::Purge) {
             return false;
         }
-        if !has_moved && !seen.is_server_down {
+        if !has_moved && !is_server_down {
             self.watch = None;
             return true;
         }
-        let (watch, due) = self.watch.get_or_insert((JobWatch::new(clock), clock));
+        let (watch, due) = self.watch.get_or_insert((JobWatch::default(), clock));
         // The proxy reviews a session at once when its server's state changes.
-        let was_down = std::mem::replace(&mut self.was_server_down, seen.is_server_down);
-        if clock < *due && was_down == seen.is_server_down {
+        let was_down = std::mem::replace(&mut self.was_server_down, is_server_down);
+        if clock < *due && was_down == is_server_down {
             return true;
         }
         *due = clock + REVIEW_EVERY;
-        watch.continues(clock, seen)
+        let occasion = if is_server_down {
+            Occasion::ServerDown
+        } else {
+            Occasion::ClientMoved
+        };
+        watch.review(clock, occasion, &seen) == Ruling::Job
     }
 
     fn refresh_sticky_session(&mut self, clock: Instant, view: &View) -> Option<()> {

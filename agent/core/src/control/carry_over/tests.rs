@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::model::{AdminState, Floating, VirtualIp};
-use crate::routing::jobs::BULK_BYTES;
 use crate::state::AdminRecord;
 use crate::state::command::DrainEnd;
 use crate::testing::{at_ms, frontend, node};
@@ -291,68 +290,6 @@ fn the_strongest_order_is_repeated_until_its_session_ends() {
     assert!(ledger.receive(at_ms(0), node(1), reused).is_empty());
 }
 
-fn quiet() -> Observation {
-    Observation {
-        age: Duration::from_secs(60),
-        ..Observation::default()
-    }
-}
-
-#[test]
-fn each_sign_of_a_job_counts_as_delivering() {
-    let review = |change: fn(&mut Observation)| {
-        let mut seen = quiet();
-        change(&mut seen);
-        ProgressWatch::new(at_ms(0), 0).review(at_ms(0), seen)
-    };
-    let jobs = [
-        review(|seen| seen.age = Duration::from_millis(999)),
-        review(|seen| seen.is_bulk = true),
-        review(|seen| seen.has_client_closed = true),
-        review(|seen| seen.queued_bytes = BULK_BYTES),
-        review(|seen| seen.unanswered_for = Some(Duration::from_secs(9))),
-    ];
-    assert_eq!(jobs, [Progress::Delivering; 5]);
-    let others = [
-        review(|seen| seen.age = Duration::from_secs(1)),
-        review(|seen| seen.queued_bytes = BULK_BYTES - 1),
-        review(|seen| seen.unanswered_for = Some(Duration::from_secs(10))),
-    ];
-    assert_eq!(others, [Progress::Idle; 3]);
-}
-
-#[test]
-fn a_download_after_the_move_is_a_job_for_ten_seconds() {
-    let bulk = u64::from(BULK_BYTES);
-    let mut watch = ProgressWatch::new(at_ms(0), bulk);
-    for (ms, downloaded, progress) in [
-        (0, 2 * bulk - 1, Progress::Idle),
-        (1000, 2 * bulk, Progress::Delivering),
-        (10_999, 2 * bulk, Progress::Delivering),
-        (11_000, 2 * bulk, Progress::Idle),
-    ] {
-        let seen = Observation {
-            downloaded,
-            ..quiet()
-        };
-        assert_eq!(watch.review(at_ms(ms), seen), progress, "{ms} ms");
-    }
-}
-
-#[test]
-fn a_client_stalls_after_owing_an_acknowledgement_for_16_seconds() {
-    let mut watch = ProgressWatch::new(at_ms(0), 0);
-    assert_eq!(watch.review(at_ms(60_000), quiet()), Progress::Idle);
-    let mut silent = Observation {
-        client_silent_for: Duration::from_secs(75),
-        ..quiet()
-    };
-    assert_eq!(watch.review(at_ms(75_999), silent), Progress::Idle);
-    assert_eq!(watch.review(at_ms(76_000), silent), Progress::Stalled);
-    silent.has_client_closed = true;
-    assert_eq!(watch.review(at_ms(76_000), silent), Progress::Delivering);
-}
-
 #[test]
 fn a_node_without_the_vip_keeps_a_list_for_the_whole_pause() {
     let mut ledger = Ledger::default();
@@ -362,22 +299,5 @@ fn a_node_without_the_vip_keeps_a_list_for_the_whole_pause() {
         let owns_vip = ms < 1500 || (9000..10_500).contains(&ms);
         ledger.expire(at_ms(ms), Duration::from_millis(1600), owns_vip);
         assert_eq!(ledger.is_empty(), ms == 17_000, "{ms} ms");
-    }
-}
-
-#[test]
-fn a_slow_server_has_time_to_confirm_a_job() {
-    let mut watch = ProgressWatch::new(at_ms(0), 0);
-    for (ms, queued_bytes, expected) in [
-        (0, 100_000, Progress::Delivering),
-        (29_999, 0, Progress::Delivering),
-        (30_000, 0, Progress::Idle),
-    ] {
-        let seen = Observation {
-            age: Duration::from_secs(600),
-            queued_bytes,
-            ..Observation::default()
-        };
-        assert_eq!(watch.review(at_ms(ms), seen), expected, "{ms} ms");
     }
 }

@@ -7,37 +7,17 @@ use super::retry::{Diversion, TURN_AROUND};
 use super::{Dispatch, Phase};
 use crate::model::{Mode, Protocol};
 use crate::routing::close::CloseReason;
-use crate::routing::jobs::BULK_BYTES;
 use crate::routing::view::View;
 use std::time::Duration;
 
 /// How long a job waits after its retries.
 const JOB_WAIT: Duration = Duration::from_secs(60);
-/// The time that a client gets for its first bytes, and again for more bytes after its retries.
-pub const JOB_SHOWS_WITHIN: Duration = Duration::from_secs(1);
-/// The interval at which the upload is measured meanwhile.
-pub const NEXT_BYTES_WITHIN: Duration = Duration::from_millis(250);
-
-/// What a client without a server has sent.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Upload {
-    pub bytes: u32,
-    pub is_finished: bool,
-    /// More has arrived within [`NEXT_BYTES_WITHIN`].
-    pub is_growing: bool,
-}
-
-impl Upload {
-    pub const fn is_job(self) -> bool {
-        self.bytes >= BULK_BYTES || (self.bytes > 0 && (self.is_finished || self.is_growing))
-    }
-}
 
 impl Dispatch {
     /// Prepares another round after [`super::Step::GiveUp`], unless the session must end. `waited`
     /// counts from the end of the first round.
     ///
-    /// If the upload is a job, the caller releases its slot, sleeps for the returned time and
+    /// If the session is a [job](crate::routing::jobs), the caller releases its slot, sleeps for the returned time and
     /// reports [`super::StepResult::Paused`].
     pub fn start_over(
         &mut self,

@@ -1,0 +1,191 @@
+//! The ruling on each kind of session, on each occasion.
+
+use super::*;
+use crate::testing::at_ms;
+
+/// The second in which a session ceases to be a job, given each second's evidence.
+fn ends_at(occasion: Occasion, mut describe: impl FnMut(u64, &mut SessionEvidence)) -> Option<u64> {
+    let mut watch = JobWatch::default();
+    let mut seen = quiet();
+    (0..3600).find(|second| {
+        describe(*second, &mut seen);
+        watch.review(at_ms(second * 1000), occasion, &seen) != Ruling::Job
+    })
+}
+
+fn reset_at(describe: impl FnMut(u64, &mut SessionEvidence)) -> Option<u64> {
+    ends_at(Occasion::ServerDown, describe)
+}
+
+#[test]
+fn an_idle_session_and_a_small_request_are_reset_at_once() {
+    assert_eq!(reset_at(|_, _| {}), Some(0));
+    assert_eq!(reset_at(|_, seen| seen.held_bytes = 200), Some(0));
+}
+
+#[test]
+fn a_job_continues_for_35_minutes() {
+    let jobs: [fn(u64, &mut SessionEvidence); 4] = [
+        |_, seen| seen.is_bulk = true,
+        |_, seen| seen.has_client_closed = true,
+        |_, seen| seen.held_bytes = 8192,
+        |_, seen| {
+            seen.held_bytes = 1;
+            seen.is_backed_up = true;
+        },
+    ];
+    assert_eq!(jobs.map(reset_at), [Some(2100); 4]);
+}
+
+#[test]
+fn a_session_is_reset_once_its_job_is_over() {
+    assert_eq!(
+        reset_at(|second, seen| seen.is_bulk = second < 50),
+        Some(50)
+    );
+    let paper_out = |second, seen: &mut SessionEvidence| {
+        seen.held_bytes = if second <= 600 { 100_000 } else { 0 }
+    };
+    assert_eq!(reset_at(paper_out), Some(630));
+}
+
+#[test]
+fn only_a_lasting_silence_of_a_down_server_ends_a_job() {
+    let job = |occasion, silence: fn(u64) -> u64| {
+        ends_at(occasion, |second, seen| {
+            seen.held_bytes = 100_000;
+            seen.server_silent_for = Duration::from_secs(silence(second));
+        })
+    };
+    assert_eq!(job(Occasion::ServerDown, |second| 27 + second), Some(1));
+    assert_eq!(job(Occasion::ServerDown, |second| second), Some(13));
+    assert_eq!(job(Occasion::ServerDown, |second| second % 13), Some(2100));
+    assert_eq!(job(Occasion::ClientMoved, |second| second), None);
+}
+
+#[test]
+fn bulk_is_8_kib_within_30_seconds_whenever_they_begin() {
+    for start in (0..10_000).step_by(250) {
+        let mut meter = UploadMeter::default();
+        meter.record(at_ms(start), 8191);
+        assert!(!meter.is_bulk(at_ms(start)));
+        meter.record(at_ms(start + 30_000), 1);
+        assert!(meter.is_bulk(at_ms(start + 30_000)));
+        assert!(!meter.is_bulk(at_ms(start + 35_000)));
+    }
+}
+
+#[test]
+fn polls_never_add_up_to_bulk() {
+    let mut meter = UploadMeter::default();
+    for second in 0..600 {
+        meter.record(at_ms(second * 1000), 200);
+        assert!(!meter.is_bulk(at_ms(second * 1000)));
+    }
+}
+
+fn after_move(downloaded: u64) -> JobWatch {
+    JobWatch {
+        downloaded: Some(downloaded),
+        ..JobWatch::default()
+    }
+}
+
+fn quiet() -> SessionEvidence {
+    SessionEvidence {
+        age: Duration::from_secs(60),
+        ..SessionEvidence::default()
+    }
+}
+
+#[test]
+fn each_sign_of_a_job_counts_after_a_move() {
+    let review = |change: fn(&mut SessionEvidence)| {
+        let mut seen = quiet();
+        change(&mut seen);
+        after_move(0).review(at_ms(0), Occasion::VipMoved, &seen)
+    };
+    let jobs = [
+        review(|seen| seen.age = Duration::from_millis(999)),
+        review(|seen| seen.is_bulk = true),
+        review(|seen| seen.has_client_closed = true),
+        review(|seen| seen.held_bytes = BULK_BYTES),
+        review(|seen| seen.unanswered_for = Some(Duration::from_secs(9))),
+    ];
+    assert_eq!(jobs, [Ruling::Job; 5]);
+    let others = [
+        review(|seen| seen.age = Duration::from_secs(1)),
+        review(|seen| seen.held_bytes = BULK_BYTES - 1),
+        review(|seen| seen.unanswered_for = Some(Duration::from_secs(10))),
+    ];
+    assert_eq!(others, [Ruling::NoJob; 3]);
+}
+
+#[test]
+fn a_download_after_the_move_is_a_job_for_ten_seconds() {
+    let bulk = u64::from(BULK_BYTES);
+    let mut watch = after_move(bulk);
+    for (ms, downloaded, progress) in [
+        (0, 2 * bulk - 1, Ruling::NoJob),
+        (1000, 2 * bulk, Ruling::Job),
+        (10_999, 2 * bulk, Ruling::Job),
+        (11_000, 2 * bulk, Ruling::NoJob),
+    ] {
+        let seen = SessionEvidence {
+            downloaded,
+            ..quiet()
+        };
+        assert_eq!(
+            watch.review(at_ms(ms), Occasion::VipMoved, &seen),
+            progress,
+            "{ms} ms"
+        );
+    }
+}
+
+#[test]
+fn a_client_stalls_after_owing_an_acknowledgement_for_16_seconds() {
+    let mut watch = after_move(0);
+    assert_eq!(
+        watch.review(at_ms(60_000), Occasion::VipMoved, &quiet()),
+        Ruling::NoJob
+    );
+    let mut silent = SessionEvidence {
+        client_silent_for: Duration::from_secs(75),
+        ..quiet()
+    };
+    assert_eq!(
+        watch.review(at_ms(75_999), Occasion::VipMoved, &silent),
+        Ruling::NoJob
+    );
+    assert_eq!(
+        watch.review(at_ms(76_000), Occasion::VipMoved, &silent),
+        Ruling::Stalled
+    );
+    silent.has_client_closed = true;
+    assert_eq!(
+        watch.review(at_ms(76_000), Occasion::VipMoved, &silent),
+        Ruling::Job
+    );
+}
+
+#[test]
+fn a_slow_server_has_time_to_confirm_a_job() {
+    let mut watch = after_move(0);
+    for (ms, held_bytes, expected) in [
+        (0, 100_000, Ruling::Job),
+        (29_999, 0, Ruling::Job),
+        (30_000, 0, Ruling::NoJob),
+    ] {
+        let seen = SessionEvidence {
+            age: Duration::from_secs(600),
+            held_bytes,
+            ..SessionEvidence::default()
+        };
+        assert_eq!(
+            watch.review(at_ms(ms), Occasion::VipMoved, &seen),
+            expected,
+            "{ms} ms"
+        );
+    }
+}
