@@ -34,7 +34,7 @@ impl SignSearch {
             .backends
             .iter()
             .flat_map(|b| &b.servers);
-        let silent = servers.filter(|s| s.silent && in_use(s.id));
+        let silent = servers.filter(|s| s.is_silent() && in_use(s.id));
         let mut ages = BTreeMap::from_iter(silent.map(|s| (s.id, SILENCE_MAX)));
         if ages.is_empty() {
             return;

@@ -82,7 +82,7 @@ impl<'a> Connection<'a> {
     pub(super) fn decided_from(&mut self, view: Arc<View>) {
         let servers = view.routes.backends.iter().flat_map(|b| &b.servers);
         self.silent
-            .extend(servers.filter(|s| s.silent).map(|s| s.id));
+            .extend(servers.filter(|s| s.is_silent()).map(|s| s.id));
         (self.decided, self.decided_at) = (view, wall_of(WORLD));
     }
 
@@ -92,7 +92,7 @@ impl<'a> Connection<'a> {
         if self.universe.planted == Planted::Nothing {
             return view;
         }
-        let suspect = self.own(&view).is_some_and(|own| own.suspect);
+        let suspect = self.own(&view).is_some_and(|own| own.is_suspect());
         let facts = self.running.consensus.facts();
         planted_views::view(self.universe.planted, view, &facts, suspect)
     }
@@ -362,7 +362,7 @@ fn expect(
                 && view
                     .routes
                     .server(l)
-                    .is_some_and(|(_, v)| v.accepts(ClientKind::Bound) && !v.suspect)
+                    .is_some_and(|(_, v)| v.accepts(ClientKind::Bound) && !v.is_suspect())
         });
         if last != Some(server) {
             trace::note(&format!(

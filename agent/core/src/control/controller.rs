@@ -47,10 +47,10 @@ use crate::base::time::{Instant, Timestamp, scan_pause};
 use crate::control::lease::LeaseRefusal;
 use crate::control::survivor::{BeaconKind, VipBeacon};
 pub use crate::control::vip_check::{NEVER_OWNS_VIP, ObstacleKind};
-use crate::routing::refusal::{RefusalEvidence, RefusedPorts};
+use crate::routing::refusal::RefusedPorts;
 use crate::routing::view::Routes;
 use crate::state::Facts;
-use crate::state::overlay::{EarlyService, Overlay};
+use crate::state::overlay::{EarlyService, Findings, Overlay};
 pub use action::{Action, DropReason, SessionFate};
 use context::context_of;
 pub use event::{CheckPurpose, Event, NodeReport, RaftRole, RaftStatus, Stalls, SurvivorVerdict};
@@ -58,9 +58,7 @@ use health::ServerHealth;
 use health::backend_downtime::AvailabilityTracker;
 pub use health::backend_downtime::BackendAvailability;
 pub use health::checks::{CheckCounts, CheckSnapshot};
-use health::deadlines::Deadlines;
-use health::failures::FailureWatch;
-use health::suspicion::Suspicion;
+use health::evidence::Evidence;
 use inputs::Inputs;
 use leadership::Leadership;
 use maintenance::planned::PlanScheduler;
@@ -85,6 +83,11 @@ use survival::Survival;
 use survival::phase::PhaseWatch;
 use term::Term;
 
+/// The longest time between two steps.
+const TICK_MAX: Duration = Duration::from_millis(250);
+/// A node that has made no step for this long was paused. The others were not silent then.
+pub(super) const PAUSED_AFTER: Duration = TICK_MAX.saturating_mul(3);
+
 /// The decision state machine of one node.
 #[derive(Debug)]
 pub struct Controller {
@@ -98,16 +101,13 @@ pub struct Controller {
     silent: BTreeSet<NodeId>,
     health: ServerHealth,
     availability: AvailabilityTracker,
-    suspicion: Suspicion,
-    deadlines: Deadlines,
-    failures: FailureWatch,
-    /// The suspect servers in the last published routes.
-    suspects: BTreeSet<ServerId>,
-    /// The earliest time to update `suspects` while the same nodes are unreachable.
-    next_suspects: Instant,
+    evidence: Evidence,
+    /// The findings behind the last published routes.
+    findings: Findings,
+    /// With many servers, the findings are not compared again before this time.
+    next_findings: Instant,
     /// The warming servers that have clients in the last published routes.
     early: BTreeMap<ServerId, EarlyService>,
-    refusal_evidence: RefusalEvidence,
     campaign: Campaign,
     planned: PlanScheduler,
     upgrade: Upgrade,
@@ -129,13 +129,10 @@ impl Controller {
             silent: BTreeSet::new(),
             health: ServerHealth::default(),
             availability: AvailabilityTracker::default(),
-            suspicion: Suspicion::default(),
-            deadlines: Deadlines::default(),
-            failures: FailureWatch::default(),
-            suspects: BTreeSet::new(),
-            next_suspects: now,
+            evidence: Evidence::default(),
+            findings: Findings::default(),
+            next_findings: now,
             early: BTreeMap::new(),
-            refusal_evidence: RefusalEvidence::default(),
             campaign: Campaign::default(),
             planned: PlanScheduler::default(),
             upgrade: Upgrade::default(),
@@ -151,9 +148,8 @@ impl Controller {
         self.inputs.wall = wall;
         self.survival.on_step(now);
         self.ownership.on_step(now);
-        self.deadlines.observe(&context_of!(self), now, &event);
-        self.failures
-            .observe(&context_of!(self), &self.deadlines, now, &event);
+        self.evidence
+            .observe(&context_of!(self), &self.health, now, &event);
         let is_routine_renewal = self.is_routine_renewal(&event);
         match event {
             Event::Tick | Event::ServerHeard { .. } | Event::DeadServers(_) => {}
@@ -222,8 +218,7 @@ impl Controller {
                 return actions;
             }
             Event::LeaseGranted { to } => {
-                self.leaders.on_lease_granted();
-                self.suspicion.on_granted(now, to);
+                self.leaders.on_lease_granted(now, to);
                 if to != self.inputs.settings.me {
                     self.health.on_other_leader();
                 }
@@ -240,9 +235,6 @@ impl Controller {
                 purpose: CheckPurpose::Suspicion,
                 result,
             } => {
-                if self.suspicion.on_checked(now, server, &result) {
-                    actions.push(Action::Refresh);
-                }
                 self.health.on_suspect_probed(
                     &context_of!(self),
                     now,
@@ -284,6 +276,9 @@ impl Controller {
                 if self.inputs.own.direct != report.direct {
                     self.leadership.direct.note_evidence();
                 }
+                if self.inputs.own.lacks_sockets != report.lacks_sockets {
+                    actions.push(Action::Refresh);
+                }
                 self.inputs.set_report(now, report);
                 if let Some(renewal) = self.timing.adopt_timers(&mut self.inputs, now) {
                     self.leadership.next_lease = self.leadership.next_lease.min(renewal);
@@ -311,14 +306,19 @@ impl Controller {
             self.health
                 .reconcile_timers(&self.inputs, now, wall, &mut actions);
         }
-        self.on_reachability(now, silent_before, &mut actions);
+        if let Some(before) = silent_before {
+            self.on_reachability(now, &before, &mut actions);
+        }
         self.term.health_batch.discard_superseded(&actions);
-        let evidence = context_of!(self).refusal_evidence();
-        self.failures
-            .update(&context_of!(self), now, &evidence.closed, &mut actions);
-        if evidence != self.refusal_evidence {
-            self.refusal_evidence = evidence;
-            actions.push(Action::Refresh);
+        self.evidence
+            .review(&context_of!(self), &self.health, &mut actions);
+        if now >= self.next_findings {
+            self.next_findings = now + scan_pause(servers) * 8;
+            let findings = self.evidence.findings(&context_of!(self));
+            if findings != self.findings {
+                self.findings = findings;
+                actions.push(Action::Refresh);
+            }
         }
         if self.survival.is_serving() {
             // A survivor's verdicts stay local, and so fire no trigger.
@@ -351,9 +351,7 @@ impl Controller {
 
     /// The latest time for the next [`Event::Tick`].
     pub fn next_deadline(&self, now: Instant) -> Instant {
-        let mut at = self
-            .survival
-            .next_deadline(now + Duration::from_millis(250));
+        let mut at = self.survival.next_deadline(now + TICK_MAX);
         if self.survival.is_serving() {
             at = self.health.checks().next_due(at);
         }
@@ -374,16 +372,14 @@ impl Controller {
         }
         if let Some(try_at) = campaign::next_deadline(
             now,
-            self.suspicion.heard_leader(),
+            self.leaders.heard(),
             &self.inputs.settings,
             &self.inputs.raft,
         ) {
             at = at.min(try_at);
         }
-        at.min(
-            self.suspicion
-                .next_deadline(now, self.inputs.settings.failover_timeout),
-        )
+        let probe_at = self.evidence.next_deadline(&context_of!(self), now);
+        probe_at.map_or(at, |probe_at| at.min(probe_at))
     }
 
     /// Sets whether a lease suffices to hold the virtual IP. It does not on a fenced node, or on a
@@ -401,6 +397,7 @@ impl Controller {
     /// The overlay for the next routes. Warming servers that it gives clients to keep them.
     pub fn next_overlay(&mut self) -> Overlay {
         let overlay = self.overlay();
+        self.findings.clone_from(&overlay.findings);
         self.early = health::last_resort::update(&self.inputs.facts, overlay.clone());
         Overlay {
             early: self.early.clone(),
@@ -410,13 +407,13 @@ impl Controller {
 
     /// The ports that refuse new connections under these routes.
     pub fn refused_ports(&self, routes: &Routes) -> RefusedPorts {
-        RefusedPorts::of(routes, &self.refusal_evidence)
+        RefusedPorts::of(routes, &context_of!(self).refusal_evidence())
     }
 
     /// Records the routes that apply from `now`.
     pub fn note_routes(&mut self, now: Instant, before: &Routes, after: &Routes) {
         self.leadership.direct.note_routes(after);
-        self.failures
+        self.evidence
             .note_routes(&self.inputs.facts, now, before, after);
         self.availability
             .note_routes(now, before, after, self.inputs.leads());
@@ -482,9 +479,6 @@ impl Controller {
     fn on_applied(&mut self, now: Instant, facts: Arc<Facts>, actions: &mut Vec<Action>) {
         let configured = facts.config_version != self.inputs.facts.config_version;
         self.health.note_changes(&self.inputs, now, &facts);
-        if configured {
-            self.failures.note_edits(now, &self.inputs.facts, &facts);
-        }
         if let Some(owner) = &facts.owner
             && owner.node != self.inputs.settings.me
             && self
@@ -505,23 +499,13 @@ impl Controller {
     }
 
     fn reconcile(&mut self, now: Instant, wall: Timestamp, actions: &mut Vec<Action>) {
-        // A candidate finds out beforehand which servers answer.
-        let is_candidate = self.survival.is_candidate();
-        let others = is_candidate.then(|| self.inputs.other_members().collect());
-        self.suspicion.watch(
-            now,
-            &self.inputs.settings,
-            &self.inputs.facts,
-            self.inputs.raft.leader,
-            others.as_ref().unwrap_or(&self.silent),
-            actions,
-        );
+        self.evidence.probe_machines(&context_of!(self), actions);
         if !self.inputs.leads() {
             self.reconcile_vip_watch(now, wall, actions);
             if self.inputs.own.eligible
                 && self.campaign.is_due(
                     now,
-                    self.suspicion.heard_leader(),
+                    self.leaders.heard(),
                     &self.inputs.settings,
                     &self.inputs.raft,
                     &self.inputs.facts,
@@ -548,34 +532,17 @@ impl Controller {
         Some(std::mem::replace(&mut self.silent, silent))
     }
 
-    /// Updates the suspect servers, and sends gratuitous ARP when a node is reachable again.
+    /// Follows a change of the unreachable nodes, and sends gratuitous ARP when one is back.
     fn on_reachability(
         &mut self,
         now: Instant,
-        before: Option<BTreeSet<NodeId>>,
+        before: &BTreeSet<NodeId>,
         actions: &mut Vec<Action>,
     ) {
-        if before.is_none() && now < self.next_suspects {
-            return;
-        }
-        self.next_suspects = now + scan_pause(self.inputs.facts.server_ids.len()) * 8;
-        let suspects = self.suspicion.suspects(&self.inputs.facts, &self.silent);
-        if suspects != self.suspects {
-            self.suspects = suspects;
-            actions.push(Action::Refresh);
-        }
-        if self
-            .deadlines
-            .update(&context_of!(self), now, &self.refusal_evidence.closed)
-        {
-            actions.push(Action::Refresh);
-        }
-        if let Some(before) = &before {
-            self.health
-                .on_nodes_unreachable(&context_of!(self), now, before, actions);
-        }
-        let heard_again = before.unwrap_or_default();
-        let heard_again: Vec<NodeId> = heard_again.difference(&self.silent).copied().collect();
+        self.next_findings = now;
+        self.health
+            .on_nodes_unreachable(&context_of!(self), now, before, actions);
+        let heard_again: Vec<NodeId> = before.difference(&self.silent).copied().collect();
         if self.ownership.holding().is_some() && !heard_again.is_empty() {
             self.health.check_nodes_now(&self.inputs, now, heard_again);
             actions.push(Action::Announce);

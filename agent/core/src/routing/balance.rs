@@ -16,6 +16,7 @@ use crate::base::id::ServerId;
 use crate::base::time::Timestamp;
 use crate::model::{Balance, HashKey};
 use crate::routing::view::{BackendView, ClientKind, ServerView};
+use crate::state::overlay::Liveness;
 use crate::state::stick::StickTable;
 use hash::{HashSeed, point_of};
 use std::collections::BTreeMap;
@@ -133,9 +134,10 @@ pub fn pick(
     let bound = backend
         .bound(stick, client, now)
         .and_then(|i| backend.in_place_of(i, |i| usable(&i, ClientKind::Bound)));
-    let better = |(j, s): (usize, &ServerView)| usable(&j, ClientKind::New) && !s.suspect;
+    let better = |(j, s): (usize, &ServerView)| usable(&j, ClientKind::New) && !s.is_suspect();
     let displaced = info.is_away
-        || (bound.is_some_and(|i| servers[i].suspect) && servers.iter().enumerate().any(better));
+        || (bound.is_some_and(|i| servers[i].is_suspect())
+            && servers.iter().enumerate().any(better));
     if let Some(i) = bound.filter(|_| !displaced) {
         return if is_full(&servers[i], loads) {
             Pick::Wait(i)
@@ -199,31 +201,24 @@ fn hashed(backend: &BackendView, info: ClientInfo, from: &[usize]) -> Option<usi
 
 /// Prefers servers that are not suspect, then those that cannot be cold, and among equals active
 /// servers over the first backup server.
-fn preferred(backend: &BackendView, all: Vec<usize>) -> Vec<usize> {
-    let of = |keep: &dyn Fn(&ServerView) -> bool| -> Vec<usize> {
-        all.iter()
-            .copied()
-            .filter(|i| keep(&backend.servers[*i]))
-            .collect()
-    };
-    let steps: [&dyn Fn(&ServerView) -> bool; 6] = [
-        &|s| !s.backup && !s.suspect && !s.may_be_cold,
-        &|s| s.backup && !s.suspect && !s.may_be_cold && !s.reclaimed,
-        &|s| !s.backup && !s.suspect,
-        &|s| s.backup && !s.suspect,
-        &|s| !s.backup,
-        &|s| s.backup,
-    ];
-    for keep in steps {
-        let mut found = of(keep);
-        if !found.is_empty() {
-            if backend.servers[found[0]].backup {
-                found.truncate(1);
-            }
-            return found;
-        }
+fn preferred(backend: &BackendView, mut places: Vec<usize>) -> Vec<usize> {
+    let servers = &backend.servers;
+    let best = places.iter().map(|i| preference(&servers[*i])).min();
+    places.retain(|i| Some(preference(&servers[*i])) == best);
+    if best.is_some_and(|(_, is_backup)| is_backup) {
+        places.truncate(1);
     }
-    Vec::new()
+    places
+}
+
+/// The least value is the best.
+fn preference(server: &ServerView) -> (Liveness, bool) {
+    let mut doubt = server.liveness.min(Liveness::Suspect);
+    // A backup server that must give its clients back is no better than a cold active one.
+    if server.reclaimed {
+        doubt = doubt.max(Liveness::MayBeCold);
+    }
+    (doubt, server.backup)
 }
 
 fn is_full(server: &ServerView, loads: &(impl Loads + ?Sized)) -> bool {

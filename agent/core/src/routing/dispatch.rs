@@ -41,6 +41,7 @@ use crate::routing::balance::{ClientInfo, GroupClient, Pick, member, open_to_new
 use crate::routing::close::CloseReason;
 use crate::routing::view::{BackendView, ClientKind, FrontendView, ServerView, Target, View};
 use crate::routing::waiters::Queue;
+use crate::state::overlay::Liveness;
 use crate::state::stick::{StickEntry, StickKey};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -83,8 +84,8 @@ pub struct Dispatch {
     is_connected: bool,
     /// The server to which the client's binding led at the last choice.
     followed: Option<ServerId>,
-    /// The longest silence of a server that has made the session choose again.
-    noticed: departure::Silence,
+    /// Only a server with a worse liveness makes the session choose again.
+    noticed: Liveness,
     abandoned: Vec<ServerId>,
 }
 
@@ -129,7 +130,7 @@ impl Dispatch {
             moves: false,
             is_connected: false,
             followed: None,
-            noticed: departure::Silence::None,
+            noticed: Liveness::Suspect,
             abandoned: Vec::new(),
         }
     }
@@ -252,7 +253,7 @@ impl Dispatch {
         let frontend = routes.frontend_at(self.protocol, self.local);
         let mut own = self.sticky_server(ctx.view, ctx.now);
         let mut suspect = None;
-        if let Some(server) = own.filter(|server| server.suspect) {
+        if let Some(server) = own.filter(|server| server.is_suspect()) {
             suspect = self.try_or_leave_suspect(server, ctx);
             own = self.sticky_server(ctx.view, ctx.now);
         }
@@ -767,7 +768,7 @@ impl Dispatch {
 
     /// Whether this session avoids the sticky server while the binding stays.
     fn is_avoided(&self, own: &ServerView) -> bool {
-        own.suspect || self.excludes(own)
+        own.is_suspect() || self.excludes(own)
     }
 
     /// The server that the client is pinned to, in `here` or in another member of its group.

@@ -18,7 +18,7 @@ pub fn spills_over(facts: &Facts, routes: &Routes, backend: &str) -> bool {
 /// Keeps the sessions of a dead machine while their clients have nowhere to go. A reset would gain
 /// nothing, and the machine may yet resume.
 pub(super) fn spare_stranded_sessions(facts: &Facts, backends: &mut [BackendView]) {
-    let is_usable = |s: &ServerView| !s.silent && s.accepts(ClientKind::New);
+    let is_usable = |s: &ServerView| !s.is_silent() && s.accepts(ClientKind::New);
     for place in 0..backends.len() {
         let backend = &backends[place];
         if !backend.servers.iter().any(|s| s.dead) || backend.servers.iter().any(is_usable) {

@@ -41,7 +41,7 @@ impl StickyUse {
         }
         // A pending refresh would delay the client's move away from a failing server, so there the
         // refresh waits until the entry is about to expire.
-        let is_healthy = backend.servers[place].up && !backend.servers[place].silent;
+        let is_healthy = backend.servers[place].up && !backend.servers[place].is_silent();
         let is_urgent = now + entry.unrecorded() * 2 >= entry.ends_at();
         let used = StickEntry {
             used_at: now,

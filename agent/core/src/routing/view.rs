@@ -8,7 +8,7 @@ use crate::model::{
     AdminState, Backend, Balance, BindingMode, Frontend, Group, GroupBalance, OnDown, OnUp,
     Persistence, Pin, Protocol, SendProxy, Source, StickyPolicy,
 };
-use crate::state::overlay::{EarlyService, Overlay};
+use crate::state::overlay::{EarlyService, Liveness, Overlay};
 use crate::state::stick::{StickEntry, StickKey, StickTable};
 use crate::state::{Facts, placement, server_status};
 use std::cell::LazyCell;
@@ -116,18 +116,11 @@ pub struct ServerView {
     /// How a drain treats sticky clients.
     pub sticky: StickyPolicy,
     pub up: bool,
-    /// Its node is unreachable: others are tried first, before any check has failed.
-    pub suspect: bool,
-    /// It is suspect and has failed a quick probe, so a sticky client may leave it.
-    pub silent: bool,
-    /// It is past its deadline. If it is `silent`, even a client with a session leaves it.
-    pub overdue: bool,
+    pub liveness: Liveness,
     /// Its ports that have been closed for so long that a sticky client does not retry them.
     pub overdue_ports: BTreeSet<u16>,
     /// Its machine has been silent for longer than a freeze, so its TCP sessions are judged.
     pub dead: bool,
-    /// Its machine may have restarted unreported, so new clients prefer other servers.
-    pub may_be_cold: bool,
     /// Set if its sessions must end now, except as [`BackendView::finishes_jobs_on`] says.
     pub cut: Option<CutReason>,
     /// Set if it is the substitute for another server.
@@ -169,6 +162,14 @@ pub enum ClientKind {
 }
 
 impl ServerView {
+    pub fn is_suspect(&self) -> bool {
+        self.liveness >= Liveness::Suspect
+    }
+
+    pub fn is_silent(&self) -> bool {
+        self.liveness >= Liveness::Silent
+    }
+
     /// Whether the server accepts a session of such a client. A suspect server does, as a last
     /// resort.
     pub fn accepts(&self, who: ClientKind) -> bool {
@@ -500,12 +501,12 @@ impl BackendView {
         substitute: impl FnOnce() -> Option<usize>,
     ) -> Option<usize> {
         let own = Some(i).filter(|i| *i < self.servers.len() && usable(*i));
-        if own.is_some_and(|i| !self.servers[i].suspect) {
+        if own.is_some_and(|i| !self.servers[i].is_suspect()) {
             return own;
         }
         let other = substitute().filter(|j| usable(*j));
         match (own, other) {
-            (Some(own), Some(other)) if self.servers[other].suspect => Some(own),
+            (Some(own), Some(other)) if self.servers[other].is_suspect() => Some(own),
             (own, other) => other.or(own),
         }
     }
@@ -555,6 +556,13 @@ fn backend_view(facts: &Facts, b: &Backend, overlay: &Overlay) -> BackendView {
                 OnDown::Finish if is_lost && !is_drained => Some(CutReason::Down),
                 _ => is_drained.then_some(CutReason::Drained),
             };
+            let found = &overlay.findings;
+            let mut liveness = found.liveness_of(id);
+            // A hash without sticky sessions cannot tell new clients from the server's own.
+            if liveness == Liveness::MayBeCold && b.persistence.is_none() && b.balance.is_by_hash()
+            {
+                liveness = Liveness::Heard;
+            }
             ServerView {
                 id,
                 name: s.name.clone(),
@@ -568,14 +576,9 @@ fn backend_view(facts: &Facts, b: &Backend, overlay: &Overlay) -> BackendView {
                 admin: status.admin,
                 sticky: status.sticky,
                 up,
-                suspect: overlay.suspects.contains(&id),
-                silent: overlay.silent.contains(&id),
-                overdue: overlay.overdue.servers.contains(&id),
-                overdue_ports: overlay.overdue.ports.get(&id).cloned().unwrap_or_default(),
-                dead: overlay.overdue.dead.contains(&id),
-                // A hash without sticky sessions cannot tell new clients from the server's own.
-                may_be_cold: overlay.may_be_cold.contains(&id)
-                    && (b.persistence.is_some() || !b.balance.is_by_hash()),
+                liveness,
+                overdue_ports: found.overdue_ports.get(&id).cloned().unwrap_or_default(),
+                dead: found.dead.contains(&id),
                 cut,
                 substitute: None,
                 reclaimed: false,
@@ -723,7 +726,7 @@ fn reclaim(on_up: OnUp, servers: &mut [ServerView]) {
         return;
     }
     let serves =
-        |s: &ServerView| !s.backup && s.accepts(ClientKind::New) && !s.suspect && !s.may_be_cold;
+        |s: &ServerView| !s.backup && s.accepts(ClientKind::New) && s.liveness == Liveness::Heard;
     // A substitute only replaces its primary and does not count as an active server for the others.
     let active = servers.iter().any(|s| s.substitute.is_none() && serves(s));
     for server in servers.iter_mut() {
@@ -746,7 +749,7 @@ fn serves(server: &ServerView) -> bool {
     server.up
         && server.admin != AdminState::Maintenance
         && server.address.is_some()
-        && !server.suspect
+        && !server.is_suspect()
 }
 
 /// Maps pinned clients to server indexes. A pin to a missing server blocks its clients.

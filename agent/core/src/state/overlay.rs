@@ -8,13 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// What one node knows in addition to the replicated state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Overlay {
-    /// Servers on unreachable nodes that did not answer a quick probe.
-    pub suspects: BTreeSet<ServerId>,
-    /// The suspects whose quick probe has failed.
-    pub silent: BTreeSet<ServerId>,
-    pub overdue: Overdue,
-    /// The servers whose machine may have restarted without a report from its agent.
-    pub may_be_cold: BTreeSet<ServerId>,
+    pub findings: Findings,
     /// The leader's check results, which may be newer than the replicated ones.
     pub health: BTreeMap<ServerId, bool>,
     /// The servers that `health` has as down only because they are warming up.
@@ -29,15 +23,41 @@ pub struct Overlay {
     pub held_back: BTreeMap<String, BTreeSet<String>>,
 }
 
-/// What has been failing for so long that clients no longer wait for it, whatever the checks say.
+/// What the evidence says about the servers before their checks have a verdict.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Overdue {
-    /// The servers whose machine is silent, or which have a closed port and a failing check.
-    pub servers: BTreeSet<ServerId>,
-    /// The ports that have no listener.
-    pub ports: BTreeMap<ServerId, BTreeSet<u16>>,
-    /// The servers whose machine has been silent for long enough to end their sessions.
+pub struct Findings {
+    /// Omits the servers that are [`Liveness::Heard`].
+    pub liveness: BTreeMap<ServerId, Liveness>,
+    /// The ports that have had no listener for longer than a client's retries last.
+    pub overdue_ports: BTreeMap<ServerId, BTreeSet<u16>>,
+    /// The servers whose check fails on such a port.
+    pub stopped: BTreeSet<ServerId>,
+    /// The servers whose machine has been silent for long enough to end their sessions. This is no
+    /// liveness, because a former owner adopts it without probing.
     pub dead: BTreeSet<ServerId>,
+}
+
+impl Findings {
+    pub fn liveness_of(&self, server: ServerId) -> Liveness {
+        self.liveness.get(&server).copied().unwrap_or_default()
+    }
+}
+
+/// The doubt about a server's machine, least first. The server stays up until its checks fail,
+/// because a frozen machine is silent too.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Liveness {
+    /// Nothing is known against it.
+    #[default]
+    Heard,
+    /// It may have restarted while its agent could not report. New clients prefer other servers.
+    MayBeCold,
+    /// Its node is unreachable, and it has not answered a quick probe yet.
+    Suspect,
+    /// Its quick probes fail. A sticky client without a session there leaves it.
+    Silent,
+    /// They have failed for the connect timeout. Every client that connects leaves it.
+    Overdue,
 }
 
 /// Which clients a warming server accepts.

@@ -239,8 +239,14 @@ pub fn on_nodes(
         .filter_map(|n| facts.members.get(&n))
         .map(|m| m.name.as_str())
         .collect();
-    let backends = facts.config.backends.iter();
+    // A healthy cluster asks for no node in every step, which must not visit each server.
+    let backends = if names.is_empty() {
+        &[][..]
+    } else {
+        &facts.config.backends
+    };
     backends
+        .iter()
         .flat_map(|b| b.servers.iter().map(move |s| (b, s)))
         .filter(move |(_, s)| s.node.as_ref().is_some_and(|n| names.contains(&n.as_str())))
         .filter_map(|(b, s)| Placement::of(facts, b, s))

@@ -19,6 +19,11 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 impl Facts {
+    /// Whether a user has forced the server up or down.
+    pub fn forced_health(&self, server: ServerId) -> Option<bool> {
+        Some(self.adjusted.get(&server)?.forced.as_ref()?.up)
+    }
+
     /// Sets a health override, or clears it if `order` is `None`.
     pub(super) fn override_health(
         &mut self,

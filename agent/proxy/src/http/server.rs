@@ -91,7 +91,7 @@ impl ServerConnection {
         let Some((_, server)) = view
             .routes
             .server(self.id)
-            .filter(|(_, s)| !is_superseded && !s.silent)
+            .filter(|(_, s)| !is_superseded && !s.is_silent())
         else {
             return false;
         };

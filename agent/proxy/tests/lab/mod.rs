@@ -27,6 +27,7 @@ use ha_core::model::{
 use ha_core::routing::dispatch::{PendingBindings, RecentBinding};
 use ha_core::routing::proxy_stats::ServerCounters;
 use ha_core::routing::view::{BackendView, FrontendView, Routes, ServerView, Target, View};
+use ha_core::state::overlay::Liveness;
 use ha_core::state::stick::{StickEntry, StickIndex, StickKey, StickTable};
 use ha_proxy::{Binder, Binding, Clock, ListenMode, Proxy, ProxyEvent, ProxySettings, WatchedGate};
 use std::cell::Cell;
@@ -101,12 +102,9 @@ pub fn server(id: u32, at: SocketAddr) -> ServerView {
         admin: AdminState::Ready,
         sticky: StickyPolicy::Honour,
         up: true,
-        suspect: false,
-        silent: false,
-        overdue: false,
+        liveness: Liveness::Heard,
         overdue_ports: [].into(),
         dead: false,
-        may_be_cold: false,
         cut: None,
         substitute: None,
         reclaimed: false,

@@ -126,7 +126,7 @@ pub fn on_bind(
     failed: &[ServerId],
 ) -> Result<(), String> {
     let could_be_kept = own.accepts(ClientKind::Bound) && !failed.contains(&own.id);
-    if own.suspect && !own.silent && could_be_kept && own.id != proposed {
+    if own.is_suspect() && !own.is_silent() && could_be_kept && own.id != proposed {
         return Err(format!(
             "suspicion: client {client} is rebound from server {}, which is only suspect, to {}",
             own.id.0, proposed.0

@@ -52,7 +52,7 @@ impl Groups {
             return Ok(());
         };
         let first = &view.routes.backends[member.backend];
-        let healthy = first.places(|i| first.servers[i].suspect);
+        let healthy = first.places(|i| first.servers[i].is_suspect());
         if !member.held_back {
             self.held.remove(&me);
             if chosen.is_new && !healthy.is_empty() && backend.name != first.name {

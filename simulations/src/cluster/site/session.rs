@@ -145,7 +145,12 @@ impl Session {
     fn report_sign(&self, clock: Instant, view: &View, seen: SessionEvidence) {
         let server = self.route.server;
         let is_acknowledged = self.accepted.activity.habit != Habit::Holds && seen.held_bytes == 0;
-        if is_acknowledged && view.routes.server(server).is_some_and(|(_, s)| s.silent) {
+        if is_acknowledged
+            && view
+                .routes
+                .server(server)
+                .is_some_and(|(_, s)| s.is_silent())
+        {
             self.accepted
                 .running
                 .driver

@@ -1,7 +1,6 @@
 //! Read-only access to the state that the controller's parts share.
 
 use super::NodeReport;
-use super::health::suspicion::Suspicion;
 use super::inputs::Inputs;
 use super::owner::leader_history::LeaderHistory;
 use super::owner::ownership::Ownership;
@@ -24,7 +23,6 @@ pub(super) struct Context<'a> {
     pub ownership: &'a Ownership,
     pub survival: &'a Survival,
     pub leaders: &'a LeaderHistory,
-    pub suspicion: &'a Suspicion,
     /// Nodes that were unreachable at the last step.
     pub silent: &'a BTreeSet<NodeId>,
     pub led_since: Instant,
@@ -41,7 +39,6 @@ macro_rules! context_of {
             ownership: &$controller.ownership,
             survival: &$controller.survival,
             leaders: &$controller.leaders,
-            suspicion: &$controller.suspicion,
             silent: &$controller.silent,
             led_since: $controller.leadership.led_since,
             quorum_seen: $controller.leadership.quorum_seen,
@@ -99,7 +96,7 @@ impl<'a> Context<'a> {
 
     /// When this node last had evidence of a quorum: its own lease, or a `Lease` from the leader.
     pub fn last_quorum_contact(&self) -> Instant {
-        let heard = self.suspicion.heard_leader().map(|(_, at)| at);
+        let heard = self.leaders.heard().map(|(_, at)| at);
         heard.map_or(self.quorum_seen, |at| at.max(self.quorum_seen))
     }
 

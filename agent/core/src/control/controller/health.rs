@@ -4,13 +4,10 @@ pub mod age;
 pub mod backend_downtime;
 pub mod batch;
 pub mod checks;
-pub mod deadlines;
-pub mod failures;
+pub mod evidence;
 pub mod hold_down;
 pub mod last_resort;
 pub mod server_timers;
-pub mod suspicion;
-mod unreported;
 mod verdict;
 
 use super::context::Context;
@@ -21,13 +18,11 @@ use crate::base::id::{NodeId, ServerId};
 use crate::base::time::{Instant, Timestamp};
 use crate::model::check::CheckResult;
 use crate::state::overlay::Overlay;
-use crate::state::placement::Placement;
 use crate::state::{Facts, placement};
 use age::HealthTimes;
 use checks::{Checks, propose_health};
 use server_timers::ServerTimers;
 use std::collections::{BTreeMap, BTreeSet};
-use unreported::UnreportedRestarts;
 
 /// This node's knowledge of the servers' health. A survivor keeps it when it wins an election.
 #[derive(Debug, Default)]
@@ -35,8 +30,6 @@ pub(super) struct ServerHealth {
     checks: Checks,
     timers: ServerTimers,
     learned: HealthTimes,
-    /// Outlasts a takeover, because the probes begin before it.
-    unreported: UnreportedRestarts,
     /// Each node's latest report on its local servers.
     server_reports: BTreeMap<NodeId, ServersReport>,
 }
@@ -54,7 +47,6 @@ impl ServerHealth {
             grown: self.timers.grown().clone(),
             held_back: self.timers.held_back().clone(),
             lost: self.timers.lost().clone(),
-            may_be_cold: self.unreported.servers(),
             ..Overlay::default()
         }
     }
@@ -81,9 +73,6 @@ impl ServerHealth {
         let up = || self.checks.up_by_server();
         let known = (&*inputs.facts, &self.learned);
         self.timers.reconcile((now, wall), known, up, actions);
-        if self.unreported.expire(now) {
-            actions.push(Action::Refresh);
-        }
     }
 
     /// Handles a node's report on its local servers, if it has changed.
@@ -108,9 +97,6 @@ impl ServerHealth {
         let changes = self.checks.on_report(now, node, report, &cx.facts);
         if report.config_version == cx.facts.config_version {
             self.server_reports.insert(node, ServersReport::of(report));
-            if self.unreported.on_report(node) {
-                actions.push(Action::Refresh);
-            }
         }
         propose_health(changes, actions);
     }
@@ -173,10 +159,6 @@ impl ServerHealth {
         actions: &mut Vec<Action>,
     ) {
         let place = placement::of(&cx.facts, server);
-        let is_silent = !result.passed() && cx.suspicion.is_silent(server);
-        if is_silent && place.is_some_and(|p| self.note_possible_restart(cx, now, &p)) {
-            actions.push(Action::Refresh);
-        }
         let counts = place.is_some_and(|p| {
             let silent = p.node_id().is_some_and(|n| cx.silent.contains(&n));
             silent && p.is_checked() && !cx.facts.in_maintenance(server)
@@ -187,29 +169,6 @@ impl ServerHealth {
                 .on_suspect_failed(now, server, result, &cx.facts);
             propose_health(change, actions);
         }
-    }
-
-    /// Handles a failed probe. Returns whether the routes change.
-    fn note_possible_restart(
-        &mut self,
-        cx: &Context<'_>,
-        now: Instant,
-        place: &Placement<'_>,
-    ) -> bool {
-        let Some(node) = place.node_id() else {
-            return false;
-        };
-        // A server that is down gets a whole warm-up anyway.
-        let is_unnoticed = if cx.runs_checks() {
-            // A probe can end after the report, which the agent does not repeat.
-            self.checks.is_up(place.id) && !self.has_report_of(node)
-        } else {
-            cx.facts.is_up(place.id)
-        };
-        is_unnoticed
-            && self
-                .unreported
-                .on_failed(now, &cx.facts, node, place.server.warmup)
     }
 
     pub fn on_connect_failed(

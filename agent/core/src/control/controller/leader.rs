@@ -359,8 +359,7 @@ impl Controller {
             let has_waited =
                 now >= self.leadership.led_since + self.inputs.settings.failover_timeout * 2;
             if has_waited && !was_survivor {
-                self.suspicion
-                    .forget_failures(now, self.inputs.settings.failover_timeout);
+                self.evidence.forget_failed_probes(&context_of!(self));
             }
             if let Some(report) = self.term.survivor_report.take().filter(|_| !was_survivor) {
                 self.health.inherit(now, &report, actions);

@@ -50,13 +50,8 @@ impl Controller {
         } else {
             Overlay::default()
         };
-        let suspects = self
-            .suspicion
-            .suspects(&self.inputs.facts, &self.unreachable());
         Overlay {
-            silent: self.suspicion.silent(&suspects),
-            suspects,
-            overdue: self.deadlines.overdue().clone(),
+            findings: self.evidence.findings(&context_of!(self)),
             early: self.early.clone(),
             ..health
         }
@@ -227,7 +222,7 @@ impl Controller {
 
     /// Whether `leader` has sent a `Lease` within the failover timeout.
     pub fn hears(&self, leader: NodeId, now: Instant) -> bool {
-        let heard = self.suspicion.heard_leader();
+        let heard = self.leaders.heard();
         heard.is_some_and(|(node, at)| node == leader && now - at < self.failover_timeout())
     }
 
@@ -243,7 +238,7 @@ impl Controller {
 
     /// Which servers serve their clients, whatever their verdicts.
     pub fn serving(&self, now: Instant) -> Serving {
-        self.failures.serving(now)
+        self.evidence.serving(now)
     }
 
     /// The availability by backend name.

@@ -150,7 +150,7 @@ impl Evidence<'_, '_> {
             route(&self.in_rotation(backend, &by_id, probes), &mut entries);
             for (server, entry) in backend.view.servers.iter().zip(&mut entries) {
                 let gets_clients = entry.pinned == Destination::Server(server.id);
-                if gets_clients && !entry.problem.is_empty() && !server.suspect {
+                if gets_clients && !entry.problem.is_empty() && !server.is_suspect() {
                     entry.search = Search::Ask;
                 }
                 // A brief fault must not end the sticky sessions.
@@ -300,7 +300,7 @@ impl Evidence<'_, '_> {
             search: known.map_or(Search::Skip, |known| known.search),
             problem: known.map_or_else(String::new, |known| known.problem.clone()),
         };
-        self.examine(server.id, &mut entry, server.suspect, probes);
+        self.examine(server.id, &mut entry, server.is_suspect(), probes);
         entry
     }
 
@@ -429,7 +429,7 @@ impl Evidence<'_, '_> {
 fn route(view: &BackendView, entries: &mut [DirectServer]) {
     let servers = &view.servers;
     let is_active: Vec<bool> = entries.iter().map(|e| e.phase == Phase::Active).collect();
-    let has_better = (servers.iter()).any(|s| s.accepts(ClientKind::New) && !s.suspect);
+    let has_better = (servers.iter()).any(|s| s.accepts(ClientKind::New) && !s.is_suspect());
     for i in open_to_new_clients(view) {
         entries[i].share = if is_active[i] { servers[i].share } else { 0 };
     }
@@ -442,7 +442,7 @@ fn route(view: &BackendView, entries: &mut [DirectServer]) {
             true => Destination::Server(servers[to].id),
             false => Destination::Wait,
         };
-        entry.sticky = match servers[to].suspect && has_better {
+        entry.sticky = match servers[to].is_suspect() && has_better {
             true => Destination::Divert,
             false => entry.pinned,
         };

@@ -9,7 +9,7 @@ use crate::routing::view::Routes;
 use crate::state::ClusterState;
 use crate::state::command::{AdminTarget, Command};
 use crate::state::direct::{Destination, DirectHost, DirectServer, Phase, Search};
-use crate::state::overlay::Overlay;
+use crate::state::overlay::{Liveness, Overlay};
 use crate::testing::{
     apply, at_ms, backend, check, config, configure, frontend, node, server, set_admin,
     three_members,
@@ -296,7 +296,11 @@ fn a_suspect_server_prevents_resets_for_a_limited_time() {
     config.backends[0].on_down = OnDown::Keep;
     let mut cluster = Cluster::active(config);
     cluster.reports.remove(&node(2));
-    cluster.overlay.suspects.insert(ServerId(2));
+    cluster
+        .overlay
+        .findings
+        .liveness
+        .insert(ServerId(2), Liveness::Suspect);
     cluster.plan();
     let suspect = cluster.server(2);
     assert_eq!(

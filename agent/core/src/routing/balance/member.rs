@@ -11,6 +11,7 @@ use super::RoundRobinState;
 use crate::base::id::ServerId;
 use crate::model::GroupBalance;
 use crate::routing::view::{ClientKind, GroupView, Routes, ServerView};
+use crate::state::overlay::Liveness;
 use std::net::IpAddr;
 
 pub struct GroupClient<'a> {
@@ -67,12 +68,12 @@ pub fn member(
             &routes.backends[group.members[i].backend],
         );
         let places = backend.places(|s| (request.excludes)(&backend.servers[s]));
-        match (places.is_empty(), member.held_back) {
-            (true, _) => Availability::None,
-            _ if places.iter().all(|s| backend.servers[*s].suspect) => Availability::Suspect,
-            _ if places.iter().all(|s| backend.servers[*s].may_be_cold) => Availability::MayBeCold,
-            (false, true) => Availability::HeldBack,
-            (false, false) => Availability::Healthy,
+        match places.iter().map(|s| backend.servers[*s].liveness).min() {
+            Some(Liveness::Heard) if member.held_back => Availability::HeldBack,
+            Some(Liveness::Heard) => Availability::Healthy,
+            Some(Liveness::MayBeCold) => Availability::MayBeCold,
+            Some(_) => Availability::Suspect,
+            None => Availability::None,
         }
     };
     let pinned = members
@@ -86,7 +87,7 @@ pub fn member(
     let best = ranks.iter().map(|(_, rank)| *rank).min()?;
     // A client of a suspect server is diverted, within the same member if that has a better server.
     let stays = |own: &&ServerView| {
-        !(request.excludes)(own) && (!own.suspect || best >= Availability::Suspect)
+        !(request.excludes)(own) && (!own.is_suspect() || best >= Availability::Suspect)
     };
     if let Some((i, _)) = request.own.filter(stays).and_then(|own| with(own.id)) {
         return Some(group.members[*i].backend);

@@ -39,12 +39,9 @@ pub(in crate::routing) fn server(id: u32, weight: u16) -> ServerView {
         admin: AdminState::Ready,
         sticky: StickyPolicy::Honour,
         up: true,
-        suspect: false,
-        silent: false,
-        overdue: false,
+        liveness: Liveness::Heard,
         overdue_ports: [].into(),
         dead: false,
-        may_be_cold: false,
         cut: None,
         substitute: None,
         reclaimed: false,
@@ -247,7 +244,7 @@ fn sticky_client_returns_to_its_usable_server() {
         (|s| s.admin = AdminState::Maintenance, Pick::Balanced(0)),
         (|s| s.up = false, Pick::Balanced(0)),
         (|s| s.address = None, Pick::Balanced(0)),
-        (|s| s.suspect = true, Pick::Balanced(0)),
+        (|s| s.liveness = Liveness::Suspect, Pick::Balanced(0)),
     ] {
         b.servers[1] = server(2, 1);
         change(&mut b.servers[1]);
@@ -290,7 +287,7 @@ fn a_backup_serves_only_when_nothing_else_does() {
 #[test]
 fn clients_of_a_suspect_server_are_diverted_consistently() {
     let mut b = backend(Balance::RoundRobin, (1..=4).map(|n| server(n, 1)).collect());
-    b.servers[1].suspect = true;
+    b.servers[1].liveness = Liveness::Suspect;
     let (mut turns, mut loads) = (RoundRobinState::default(), FakeLoads::default());
     let (stick, info) = (bound_to(2), info(client(7)));
     let mut go = || pick(&b, &stick, info, Timestamp(1), &mut turns, &mut loads, &[]);
@@ -314,19 +311,21 @@ fn workers_begin_their_turns_at_different_servers() {
 #[test]
 fn a_server_that_may_be_cold_gets_new_clients_only_if_it_must() {
     let mut b = weighted(Balance::First, &[1, 1]);
-    b.servers[0].may_be_cold = true;
+    b.servers[0].liveness = Liveness::MayBeCold;
     let loads = &mut FakeLoads::default();
     assert_eq!(unbound(&b, loads), Pick::Balanced(1));
     assert_eq!(one(&b, &bound_to(1), loads, &[]), Pick::Sticky(0));
     assert_eq!(one(&b, &bound_to(2), loads, &[1]), Pick::Balanced(0));
-    b.servers[1].suspect = true;
+    b.servers[1].liveness = Liveness::Suspect;
     assert_eq!(unbound(&b, loads), Pick::Balanced(0));
 }
 
 #[test]
 fn a_suspect_server_is_better_than_none() {
     let mut b = weighted(Balance::RoundRobin, &[1, 1]);
-    b.servers.iter_mut().for_each(|s| s.suspect = true);
+    b.servers
+        .iter_mut()
+        .for_each(|s| s.liveness = Liveness::Suspect);
     assert!(matches!(
         unbound(&b, &mut FakeLoads::default()),
         Pick::Balanced(_)
@@ -485,7 +484,7 @@ fn pinned_client_is_refused_if_its_server_is_unusable() {
         (|s| s.admin = AdminState::Drain, Pick::Sticky(1)),
         (|s| s.share = 0, Pick::Sticky(1)),
         (|s| s.backup = true, Pick::Sticky(1)),
-        (|s| s.suspect = true, Pick::Sticky(1)),
+        (|s| s.liveness = Liveness::Suspect, Pick::Sticky(1)),
     ] {
         let mut b = pinned(Balance::RoundRobin);
         change(&mut b.servers[1]);
@@ -581,11 +580,11 @@ fn when_both_are_down_bound_clients_are_balanced_and_pinned_ones_refused() {
 #[test]
 fn suspect_server_yields_to_a_healthy_substitute() {
     let mut b = three(Balance::RoundRobin, false);
-    b.servers[1].suspect = true;
+    b.servers[1].liveness = Liveness::Suspect;
     b.servers[2].substitute = Some(Substitute { of: 1, now: true });
     let mut loads = FakeLoads::default();
     assert_eq!(one(&b, &bound_to(2), &mut loads, &[]), Pick::Sticky(2));
-    b.servers[2].suspect = true;
+    b.servers[2].liveness = Liveness::Suspect;
     b.servers[0].up = false;
     assert_eq!(one(&b, &bound_to(2), &mut loads, &[]), Pick::Sticky(1));
 }

@@ -8,24 +8,8 @@ use crate::base::id::ServerId;
 use crate::base::time::Timestamp;
 use crate::model::{OnDown, Protocol};
 use crate::routing::view::{BackendView, ServerView, View};
+use crate::state::overlay::Liveness;
 use crate::state::stick::StickEntry;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Silence {
-    None,
-    Brief,
-    Overdue,
-}
-
-impl Silence {
-    const fn of(server: &ServerView) -> Silence {
-        match (server.silent, server.overdue) {
-            (false, _) => Silence::None,
-            (true, false) => Silence::Brief,
-            (true, true) => Silence::Overdue,
-        }
-    }
-}
 
 impl Dispatch {
     /// The servers on which `on_down` applies to the client's sessions, because this session has
@@ -52,9 +36,11 @@ impl Dispatch {
         if is_pinned {
             return None;
         }
-        if own.silent && self.has_alternative(own.id, ctx.view) {
+        if own.is_silent() && self.has_alternative(own.id, ctx.view) {
             let mut servers = self.bound_servers(ctx.view, ctx.now);
-            if own.overdue || !servers.any(|(_, s)| ctx.loads.has_session(self.client, s.id)) {
+            if own.liveness == Liveness::Overdue
+                || !servers.any(|(_, s)| ctx.loads.has_session(self.client, s.id))
+            {
                 self.failed.push(own.id);
                 self.again.take_if(|again| *again == own.id);
                 return None;
@@ -76,7 +62,7 @@ impl Dispatch {
             return false;
         };
         if self.protocol != Protocol::Tcp
-            || next.suspect
+            || next.is_suspect()
             || here.bound_as_id(i) == Some(pending.server)
         {
             return false;
@@ -96,13 +82,13 @@ impl Dispatch {
         }));
         let has_waited = named
             .iter()
-            .any(|(_, s)| s.overdue || self.failed.contains(&s.id));
+            .any(|(_, s)| s.liveness == Liveness::Overdue || self.failed.contains(&s.id));
         let has_session = || {
             named
                 .iter()
                 .any(|(_, s)| ctx.loads.has_session(self.client, s.id))
         };
-        let is_silent = !named.is_empty() && named.iter().all(|(_, s)| s.silent);
+        let is_silent = !named.is_empty() && named.iter().all(|(_, s)| s.is_silent());
         if !is_silent || (!has_waited && has_session()) {
             return false;
         }
@@ -115,7 +101,7 @@ impl Dispatch {
     }
 
     pub(super) fn notice_silence(&mut self, server: &ServerView) {
-        self.noticed = self.noticed.max(Silence::of(server));
+        self.noticed = self.noticed.max(server.liveness);
     }
 
     /// Whether another session has moved the client while this one was waiting for `server`.
@@ -129,7 +115,7 @@ impl Dispatch {
     /// Whether a queued or connecting session should choose again. It does so only once for each
     /// stage of the silence, because a pending binding may send it back.
     pub(super) fn has_fallen_silent(&self, server: &ServerView, view: &View) -> bool {
-        Silence::of(server) > self.noticed && self.has_alternative(server.id, view)
+        server.liveness > self.noticed && self.has_alternative(server.id, view)
     }
 
     /// Notes the sessions that a move of the binding ends. A healthy server of another backend keeps
@@ -137,7 +123,7 @@ impl Dispatch {
     pub(super) fn abandon_bound_servers(&mut self, ctx: &DispatchContext<'_>) {
         let servers = self.bound_servers(ctx.view, ctx.now);
         let servers = servers.filter(|(backend, server)| {
-            let has_failed = server.up && (server.silent || self.failed.contains(&server.id));
+            let has_failed = server.up && (server.is_silent() || self.failed.contains(&server.id));
             // A job may outlast its server's downtime. Its session must still end afterwards, or
             // the client would go on using two servers.
             (backend.on_down != OnDown::Keep && has_failed) || backend.finishes_jobs_on(server)

@@ -41,7 +41,8 @@ impl Dispatch {
             // A down server that keeps its sessions is better than no server.
             let is_best = server.up || !self.has_alternative(server.id, view);
             // After a freeze, a new connect is seconds faster than the next retransmission of the SYN.
-            let has_resumed = !server.silent && self.server(i).is_some_and(|chosen| chosen.silent);
+            let has_resumed =
+                !server.is_silent() && self.server(i).is_some_and(|chosen| chosen.is_silent());
             is_best
                 && !has_resumed
                 && !self.has_fallen_silent(server, view)
@@ -135,7 +136,7 @@ impl Dispatch {
         // A client without a session would have left at once, whatever the retries.
         if !by_udp
             && !no_port
-            && found.is_some_and(|(_, s)| s.silent)
+            && found.is_some_and(|(_, s)| s.is_silent())
             && self.has_alternative(id, ctx.view)
             && !self.failed.contains(&id)
         {

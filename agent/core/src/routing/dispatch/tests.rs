@@ -286,7 +286,7 @@ fn binding_to_an_unusable_server_is_replaced() {
 #[test]
 fn suspicion_alone_never_rewrites_a_binding() {
     let mut suspect = backend();
-    suspect.servers[0].suspect = true;
+    suspect.servers[0].liveness = Liveness::Suspect;
     let bound_to_1 = || view(suspect.clone(), Some((1, Timestamp(NOW.0 - 450_000))));
     assert_eq!(
         Script::in_view(bound_to_1()).play(&[H::Arrived, H::Refreshed]),
@@ -626,9 +626,9 @@ fn queued_session_returns_to_its_recovered_sticky_server() {
     let mut in_maintenance = limited(backend());
     in_maintenance.servers[0].cut = Some(CutReason::Maintenance);
     let mut suspect = limited(backend());
-    suspect.servers[0].suspect = true;
+    suspect.servers[0].liveness = Liveness::Suspect;
     for away in [in_maintenance, suspect] {
-        let begin = if away.servers[0].suspect {
+        let begin = if away.servers[0].is_suspect() {
             flow
         } else {
             Script::in_view

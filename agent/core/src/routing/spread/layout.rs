@@ -5,6 +5,7 @@ use crate::base::id::ServerId;
 use crate::model::{Balance, GroupBalance, HashKey};
 use crate::routing::balance::{home_member, open_to_new_clients};
 use crate::routing::view::{BackendView, ClientKind, FrontendView, GroupView, Routes, Target};
+use crate::state::overlay::Liveness;
 use crate::state::stick::StickEntry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -41,8 +42,7 @@ impl<'a> Balancer<'a> {
                 let readiness = if !s.accepts(ClientKind::New) {
                     Readiness::Out
                 } else if !now.up
-                    || now.suspect
-                    || now.may_be_cold
+                    || now.liveness != Liveness::Heard
                     || now.share < s.share
                     || is_held_back
                 {

@@ -151,11 +151,8 @@ fn a_substitute_inherits_the_weight_of_its_unavailable_primary() {
         !drain.servers[1].accepts(ClientKind::New),
         "it has its clients"
     );
-    let suspects = [up.servers[0].id].into();
-    let suspect = Overlay {
-        suspects,
-        ..Overlay::default()
-    };
+    let mut suspect = Overlay::default();
+    suspect.findings.liveness = [(up.servers[0].id, Liveness::Suspect)].into();
     let suspect = routes(OnUp::Keep, &[], &suspect, &[]);
     assert_eq!(admits(&suspect), [YES, YES, YES]);
 }
@@ -208,8 +205,11 @@ fn a_dead_machine_keeps_its_sessions_unless_its_group_has_a_usable_member() {
     let mut overlay = Overlay::default();
     let healthy = Routes::from_facts(&facts, &overlay);
     for (backend, is_reset) in healthy.backends.iter().zip([true, false]) {
-        overlay.silent.insert(backend.servers[0].id);
-        overlay.overdue.dead.insert(backend.servers[0].id);
+        overlay
+            .findings
+            .liveness
+            .insert(backend.servers[0].id, Liveness::Silent);
+        overlay.findings.dead.insert(backend.servers[0].id);
         let routes = Routes::from_facts(&facts, &overlay);
         assert_eq!(routes.backends[0].servers[0].dead, is_reset);
     }

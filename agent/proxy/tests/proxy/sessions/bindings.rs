@@ -6,6 +6,7 @@ use ha_core::base::id::ServerId;
 use ha_core::base::time::Timestamp;
 use ha_core::model::{Balance, BindingMode};
 use ha_core::routing::view::CutReason;
+use ha_core::state::overlay::Liveness;
 use ha_core::state::stick::{StickEntry, StickKey};
 use ha_proxy::ProxyEvent;
 use std::collections::{BTreeMap, BTreeSet};
@@ -211,7 +212,7 @@ async fn a_server_that_goes_down_during_the_turn_around_is_replaced_transparentl
 #[tokio::test]
 async fn a_client_of_a_silent_server_moves_on_all_ports_without_trying_it() {
     let (lab, at, _, client) = bound_to_one_that_refuses().await;
-    lab.change(|_, b| (b.servers[0].suspect, b.servers[0].silent) = (true, true));
+    lab.change(|_, b| b.servers[0].liveness = Liveness::Silent);
     for port in at {
         assert_eq!(name_of(&mut connect_from(client, port).await).await, 'b');
     }

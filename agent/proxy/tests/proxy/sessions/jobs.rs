@@ -4,6 +4,7 @@ use crate::lab::*;
 use ha_core::base::id::ServerId;
 use ha_core::model::{BindingMode, HttpMode, Mode, OnDown};
 use ha_core::routing::view::CutReason;
+use ha_core::state::overlay::Liveness;
 use ha_core::state::stick::StickEntry;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -36,7 +37,8 @@ async fn a_server_that_seems_dead_is_heard_and_keeps_the_job_that_it_acknowledge
     let mut site = Site::start().await;
     let mut idle = site.open(b"").await;
     let job = site.open(&JOB).await;
-    site.lab.change(|_, b| b.servers[0].silent = true);
+    site.lab
+        .change(|_, b| b.servers[0].liveness = Liveness::Silent);
     let is_sign = |e: &ha_proxy::ProxyEvent| matches!(e, ha_proxy::ProxyEvent::ServerHeard { .. });
     site.lab.event("the server is heard", is_sign).await;
     site.lab.change(|_, b| b.servers[0].dead = true);

@@ -1,6 +1,7 @@
 //! Tests relaying in both directions, half-closes, idle timeouts and view changes.
 
 use crate::lab::*;
+use ha_core::state::overlay::Liveness;
 use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -270,7 +271,11 @@ async fn a_thousand_view_changes_disturb_no_session() {
             f.spec.maxconn = 1000 + n;
             b.servers[0].share = (n % 5 + 1) * 100;
             b.servers[1].maxconn = 500 + n % 3;
-            b.servers[(n % 2) as usize].suspect = n % 3 == 0;
+            b.servers[(n % 2) as usize].liveness = if n % 3 == 0 {
+                Liveness::Suspect
+            } else {
+                Liveness::Heard
+            };
         });
         tokio::time::sleep(Duration::from_millis(1)).await;
     }

@@ -5,6 +5,7 @@ use ha_core::base::id::ServerId;
 use ha_core::model::{BindingMode, HttpMode, Mode, OnDown};
 use ha_core::routing::listeners::Listening;
 use ha_core::routing::view::CutReason;
+use ha_core::state::overlay::Liveness;
 use ha_core::state::stick::StickEntry;
 use std::future::{pending, ready};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -118,7 +119,7 @@ async fn a_job_that_was_sent_whole_survives_its_clients_move() {
     in_time(received.read_to_end(&mut Vec::new())).await;
     lab.change(|_, b| {
         b.on_down = OnDown::Purge;
-        (b.servers[0].suspect, b.servers[0].silent) = (true, true);
+        b.servers[0].liveness = Liveness::Silent;
     });
     expect_served(request(at).await).await;
     in_time(received.write_u8(1)).await;

@@ -561,7 +561,6 @@ impl CheckedServer {
     }
 
     fn evidence(&self, server: ServerId, facts: &Facts) -> HealthEvidence {
-        let forced = facts.adjusted.get(&server).and_then(|a| a.forced.as_ref());
         let has_warmup = !self.warmup.is_zero();
         HealthEvidence {
             passes: self.here.health().is_up() && !matches!(self.node, NodeVerdict::Down(_)),
@@ -573,7 +572,7 @@ impl CheckedServer {
             may_restart_unseen: has_warmup
                 && facts.active_version.0 >= 2
                 && facts.in_maintenance(server),
-            is_forced_up: forced.is_some_and(|forced| forced.up),
+            is_forced_up: facts.forced_health(server) == Some(true),
             warmth: self
                 .warmth
                 .filter(|warmth| *warmth != Warmth::Warm || !self.follows_maintenance),

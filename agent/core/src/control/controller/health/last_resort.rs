@@ -7,7 +7,7 @@ use crate::base::id::ServerId;
 use crate::model::AdminState;
 use crate::routing::spill_over::spills_over;
 use crate::routing::view::Routes;
-use crate::state::overlay::{EarlyService, Overlay};
+use crate::state::overlay::{EarlyService, Liveness, Overlay};
 use crate::state::{Facts, server_status};
 use std::collections::BTreeMap;
 
@@ -35,7 +35,10 @@ pub fn update(facts: &Facts, mut overlay: Overlay) -> BTreeMap<ServerId, EarlySe
         ..overlay.clone()
     };
     // A server that is past its deadline serves nobody, although its checks have yet to fail.
-    let overdue = &overlay.overdue.servers;
+    let mut overdue = overlay.findings.stopped.clone();
+    for (id, liveness) in &overlay.findings.liveness {
+        overdue.extend((*liveness == Liveness::Overdue).then_some(id));
+    }
     next.health.extend(overdue.iter().map(|id| (*id, false)));
     let routes = Routes::from_facts(facts, &next);
     for (view, backend) in routes.backends.iter().zip(&facts.config.backends) {
@@ -84,7 +87,7 @@ mod tests {
             overlay.health = servers()
                 .map(|(id, state)| (id, matches!(state, 'u' | 'o')))
                 .collect();
-            overlay.overdue.servers = servers()
+            overlay.findings.stopped = servers()
                 .filter(|(_, state)| *state == 'o')
                 .map(|(id, _)| id)
                 .collect();

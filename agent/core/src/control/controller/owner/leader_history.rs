@@ -6,6 +6,7 @@ use crate::base::time::Instant;
 #[derive(Debug, Default)]
 pub struct LeaderHistory {
     previous: Option<NodeId>,
+    heard: Option<(NodeId, Instant)>,
     /// The leader that last released the VIP, and its term, until a lease is granted again.
     released_by: Option<(NodeId, u64)>,
     last_handover: Option<(Instant, u64)>,
@@ -16,6 +17,11 @@ impl LeaderHistory {
     /// The latest leader other than this node.
     pub const fn previous(&self) -> Option<NodeId> {
         self.previous
+    }
+
+    /// The sender and the time of the last `Lease` that this node granted.
+    pub const fn heard(&self) -> Option<(NodeId, Instant)> {
+        self.heard
     }
 
     /// When this node last began a handover or learned of one, and the term that it ended.
@@ -49,7 +55,8 @@ impl LeaderHistory {
         self.on_handover(now, term);
     }
 
-    pub const fn on_lease_granted(&mut self) {
+    pub const fn on_lease_granted(&mut self, now: Instant, to: NodeId) {
+        self.heard = Some((to, now));
         self.released_by = None;
     }
 }

@@ -449,7 +449,7 @@ fn observers<'a>(cx: &Context<'a>) -> impl Iterator<Item = Observer<'a>> {
 
 fn hears_owner(cx: &Context<'_>, now: Instant) -> bool {
     let silence = SILENCE_MIN.max(cx.settings.lease_answered_every * 3);
-    let (owner, heard) = (cx.facts.owner.as_ref(), cx.suspicion.heard_leader());
+    let (owner, heard) = (cx.facts.owner.as_ref(), cx.leaders.heard());
     owner.zip(heard).is_some_and(|(owner, (leader, at))| {
         (owner.node, owner.epoch) == (leader, Epoch(cx.raft.term))
             && now.saturating_since(at) < silence

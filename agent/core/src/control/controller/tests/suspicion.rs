@@ -6,9 +6,14 @@ use crate::model::check::{CheckClose, CheckKind, CheckResult, CheckStatus};
 use crate::model::{Backend, Balance, Check, OnDown};
 use crate::routing::view::Routes;
 use crate::state::command::HealthChange;
+use crate::state::overlay::Liveness;
 use crate::testing::{apply_at, backend, check, config, configure, server};
 
 const SERVER: ServerId = ServerId(3);
+
+fn liveness(node: &Node) -> Liveness {
+    node.c.overlay().findings.liveness_of(SERVER)
+}
 
 /// The README's check: every 5 s, down after three failures.
 fn readme_check() -> Check {
@@ -84,7 +89,7 @@ fn silent(node: &mut Node, ms: u64, result: CheckResult) -> Vec<(u64, HealthChan
 fn server_on_a_failed_node_is_silent_within_a_second_but_stays_up() {
     let mut node = holding(Some(readme_check()));
     assert_eq!(silent(&mut node, 1000, CheckResult::timed_out()), []);
-    assert_eq!(node.c.overlay().silent, [SERVER].into());
+    assert!(liveness(&node) >= Liveness::Silent);
     assert_eq!(silent(&mut node, 9000, CheckResult::timed_out()), []);
 }
 
@@ -98,7 +103,7 @@ fn one_lost_probe_does_not_silence_a_server_that_answers() {
             purpose: CheckPurpose::Suspicion,
             result: CheckResult::timed_out(),
         });
-        assert_eq!(node.c.overlay().silent.contains(&SERVER), is_silent);
+        assert_eq!(liveness(&node) >= Liveness::Silent, is_silent);
     }
 }
 
@@ -134,7 +139,7 @@ fn a_former_leader_does_not_report_the_checks_of_its_term() {
 fn answering_server_with_a_stopped_agent_stays_up() {
     let mut node = holding(Some(readme_check()));
     assert_eq!(silent(&mut node, 3000, CheckResult::connected()), []);
-    assert!(node.c.overlay().suspects.is_empty());
+    assert!(liveness(&node) == Liveness::Heard);
     assert!(node.c.overlay().health[&SERVER]);
 }
 
@@ -142,11 +147,11 @@ fn answering_server_with_a_stopped_agent_stays_up() {
 fn unchecked_server_on_an_unreachable_node_is_probed() {
     let mut answers = holding(None);
     silent(&mut answers, 1000, CheckResult::connected());
-    assert!(answers.c.overlay().suspects.is_empty(), "the probe passed");
+    assert!(liveness(&answers) == Liveness::Heard, "the probe passed");
     let mut dead = holding(None);
     let decided = silent(&mut dead, 1000, CheckResult::timed_out());
     assert_eq!(decided, [], "nothing says when it is down");
-    assert_eq!(dead.c.overlay().suspects, [SERVER].into());
+    assert!(liveness(&dead) >= Liveness::Suspect);
 }
 
 #[test]
@@ -190,10 +195,11 @@ fn servers_of_a_returning_node_are_checked_immediately() {
 
 #[test]
 fn the_quick_probe_scales_with_the_failover_timeout() {
-    let facts = holding(Some(readme_check())).c.facts().clone();
-    let settings = ControllerSettings::of(n(1), Role::Server, Duration::from_secs(2));
+    let mut c = holding(Some(readme_check())).c;
+    c.inputs.settings = ControllerSettings::of(n(1), Role::Server, Duration::from_secs(2));
+    c.silent = [n(3)].into();
     let mut actions = Vec::new();
-    Suspicion::default().watch(at(0), &settings, &facts, None, &[n(3)].into(), &mut actions);
+    Evidence::default().probe_machines(&context_of!(c), &mut actions);
     assert!(
         matches!(&actions[..], [Action::Probe { probe, .. }] if probe.within.as_millis() == 500)
     );
@@ -202,10 +208,9 @@ fn the_quick_probe_scales_with_the_failover_timeout() {
 /// Whether node 3's server is overdue, and whether it is dead, after `ms` more without an answer.
 fn deadlines_after(node: &mut Node, ms: u64) -> (bool, bool) {
     silent(node, ms, CheckResult::timed_out());
-    let overdue = node.c.overlay().overdue;
     (
-        overdue.servers.contains(&SERVER),
-        overdue.dead.contains(&SERVER),
+        liveness(node) == Liveness::Overdue,
+        node.c.overlay().findings.dead.contains(&SERVER),
     )
 }
 

@@ -238,16 +238,16 @@ fn recent_binding_in_another_member_is_followed() {
 fn suspect_only_server_diverts_to_another_member() {
     let mut view = centres(GroupBalance::Priority, &[]);
     view.bind(CLIENT, 1);
-    view.server_mut(1).suspect = true;
+    view.server_mut(1).liveness = Liveness::Suspect;
     let mut script = flow(view.clone());
     assert_eq!(script.play(&[H::Arrived]), ["wait 2"], "in its own centre");
-    view.server_mut(2).suspect = true;
+    view.server_mut(2).liveness = Liveness::Suspect;
     let mut script = flow(view.clone());
     let to_america = script.play(&[H::Arrived, SLOT, H::Connected]);
     assert_eq!(to_america[0], "wait 4", "and no binding is asked for");
     assert_eq!(to_america[2], "forward 4 AsBefore");
-    view.server_mut(3).suspect = true;
-    view.server_mut(4).suspect = true;
+    view.server_mut(3).liveness = Liveness::Suspect;
+    view.server_mut(4).liveness = Liveness::Suspect;
     let mut script = flow(view);
     assert_eq!(script.play(&[H::Arrived]), ["wait 1"], "nothing is better");
 }
@@ -258,7 +258,7 @@ fn silent_server_is_left_for_another_member_at_once_or_after_one_connect_timeout
     view.set_up(&[2], false);
     view.bind(CLIENT, 1);
     let own = view.server_mut(1);
-    (own.suspect, own.silent) = (true, true);
+    own.liveness = Liveness::Silent;
     let idle = Script::in_view(view.clone());
     let mut with_session = Script::in_view(view);
     with_session.sessions = 1;
@@ -303,7 +303,11 @@ fn fresh_choice_stays_valid_in_the_same_view() {
     view.bind(CLIENT, 1);
     for id in 1..=4 {
         view.server_mut(id).maxconn = 1;
-        view.server_mut(id).suspect = id < 3;
+        view.server_mut(id).liveness = if id < 3 {
+            Liveness::Suspect
+        } else {
+            Liveness::Heard
+        };
     }
     let mut script = flow(view);
     script.sessions = 1;
@@ -375,8 +379,8 @@ fn server_that_goes_down_during_the_pause_spills_over() {
 fn suspect_member_diverts_a_client_to_one_server() {
     let mut view = centres(GroupBalance::RoundRobin, &[]);
     view.bind(CLIENT, 1);
-    view.server_mut(1).suspect = true;
-    view.server_mut(2).suspect = true;
+    view.server_mut(1).liveness = Liveness::Suspect;
+    view.server_mut(2).liveness = Liveness::Suspect;
     let mut met = std::collections::BTreeSet::new();
     let mut turns = RoundRobinStates::default();
     for _ in 0..10 {

@@ -33,7 +33,7 @@ fn expect_move(mut script: Script) -> Vec<ServerId> {
 }
 
 fn silence(backend: &mut BackendView) {
-    (backend.servers[0].suspect, backend.servers[0].silent) = (true, true);
+    backend.servers[0].liveness = Liveness::Silent;
     backend.on_down = OnDown::Purge;
 }
 
@@ -110,7 +110,7 @@ fn the_agent_is_asked_only_if_the_session_could_be_redispatched() {
         pinned(None),
         sticky(|b| b.redispatch = false),
         sticky(|b| b.retries = 0),
-        sticky(|b| (b.servers[1].up, b.servers[2].suspect) = (false, true)),
+        sticky(|b| (b.servers[1].up, b.servers[2].liveness) = (false, Liveness::Suspect)),
     ] {
         assert_eq!(asks(Script::in_view(view)), AskAgent::Never);
     }
@@ -208,7 +208,7 @@ fn a_retry_elsewhere_yields_to_the_clients_recovered_server() {
 fn no_client_waits_beyond_the_deadline_of_a_silent_server() {
     let overdue = sticky(|b| {
         silence(b);
-        b.servers[0].overdue = true;
+        b.servers[0].liveness = Liveness::Overdue;
     });
     let with_session = |view| Script {
         sessions: 1,
@@ -243,7 +243,11 @@ fn a_pending_binding_holds_a_client_no_longer_than_a_committed_one() {
     ] {
         let mut backend = backend();
         silence(&mut backend);
-        backend.servers[0].overdue = overdue;
+        backend.servers[0].liveness = if overdue {
+            Liveness::Overdue
+        } else {
+            Liveness::Silent
+        };
         let mut script = Script {
             sessions,
             ..Script::in_view(view(backend, None))

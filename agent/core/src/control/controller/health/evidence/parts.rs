@@ -28,12 +28,10 @@ pub(super) enum Effect {
 
 impl Part {
     pub fn effect(self, facts: &Facts, place: &Placement<'_>) -> Effect {
-        let forced = facts
-            .adjusted
-            .get(&place.id)
-            .and_then(|a| a.forced.as_ref());
         // An override says that the check is wrong.
-        let check = place.check().filter(|_| forced.is_none());
+        let check = place
+            .check()
+            .filter(|_| facts.forced_health(place.id).is_none());
         let fails_check = check.is_some_and(|check| {
             let runs_here = check.seen_by.counts(ProbeOrigin::Owner);
             match self {

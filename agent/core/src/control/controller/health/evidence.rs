@@ -1,0 +1,164 @@
+//! Keeps what this node has seen of the servers between the verdicts of their checks.
+//!
+//! ```text
+//!   quick probes, signs of life ---+               +--findings--> routes, and so `Usability`
+//!   connects, checks, listeners ---+--> Evidence --+--Serving---> conditions, outage history
+//! ```
+//!
+//! Each fact is stored once, with its time. The thresholds are applied when it is read.
+//!
+//! module | job
+//! ---|---
+//! `machines` | probes the servers of unreachable nodes, and measures their silence
+//! `failures` | dates the failure of a check or a port
+//! `review` | probes failed ports until they open, and follows the VIP and the routes
+//! `findings` | applies the thresholds
+
+mod failures;
+mod findings;
+mod machines;
+mod parts;
+mod review;
+
+use super::ServerHealth;
+use crate::base::id::{NodeId, ServerId};
+use crate::base::time::Instant;
+use crate::control::availability::Serving;
+use crate::control::controller::context::Context;
+use crate::control::controller::{CheckPurpose, Event, PAUSED_AFTER};
+use crate::state::{Facts, placement};
+use failures::Failure;
+use machines::{ProbeResult, Silence};
+use parts::Part;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// It outlasts elections, because the probes of a failed owner's servers begin before the takeover.
+#[derive(Debug, Default)]
+pub(in crate::control::controller) struct Evidence {
+    /// The time of the latest step, and the end of this node's last pause.
+    now: Instant,
+    runs_since: Instant,
+    servers: BTreeMap<ServerId, ServerEvidence>,
+    /// The machines whose servers are being probed.
+    silences: BTreeMap<NodeId, Silence>,
+    /// For each machine that may have restarted unreported, the end of a warm-up from then.
+    cold_until: BTreeMap<NodeId, Instant>,
+    /// The ports that their agents report as closed, and since when.
+    closed: BTreeMap<(ServerId, u16), Instant>,
+    /// For each backend, the ports that have worked on any of its servers.
+    proven: BTreeMap<String, BTreeSet<u16>>,
+    /// The VIP owner's verdict. A former owner needs it, because it does not probe these servers.
+    reported_dead: BTreeSet<ServerId>,
+    reported_at: Instant,
+    vip_check_fails_since: Option<Instant>,
+    /// Since when this node has answered for the VIP. Any other node may be cut off itself, so it
+    /// keeps no failure.
+    owner_since: Option<Instant>,
+    /// When this node last knew of a previous owner.
+    previous_owner_until: Instant,
+    /// Earlier probes make no server silent.
+    counts_from: Instant,
+    serving: Serving,
+    config_version: u64,
+    probed_at: BTreeMap<ServerId, Instant>,
+    next_scan: Instant,
+    next_review: Instant,
+    next_reviewed: Option<ServerId>,
+}
+
+#[derive(Debug, Default)]
+struct ServerEvidence {
+    last_probe: Option<ProbeResult>,
+    /// When a connect or a check last succeeded, at all and on each port.
+    worked_at: Instant,
+    port_worked_at: BTreeMap<u16, Instant>,
+    /// The first failed connect since `worked_at`, to any port. Alone it proves nothing.
+    first_failed_at: Option<Instant>,
+    failures: BTreeMap<Part, Failure>,
+    /// Its check was edited, and may be mistaken until then.
+    edited_until: Instant,
+}
+
+impl Evidence {
+    /// Takes from an event whatever it shows about the servers. Call it first in each step.
+    pub fn observe(
+        &mut self,
+        cx: &Context<'_>,
+        health: &ServerHealth,
+        now: Instant,
+        event: &Event,
+    ) {
+        self.advance(now);
+        match event {
+            Event::LeaseAnswered { from, .. } | Event::LeaseGranted { to: from } => {
+                self.on_sign(Some(*from), now)
+            }
+            Event::Beacon { beacon, .. } => self.on_sign(Some(beacon.node), now),
+            Event::ServerHeard { server, at } => {
+                let place = placement::of(&cx.facts, *server);
+                self.on_sign(place.and_then(|place| place.node_id()), *at);
+            }
+            Event::DeadServers(servers) => {
+                self.reported_dead.clone_from(servers);
+                self.reported_at = now;
+            }
+            Event::VipCheckFailing(since) => self.vip_check_fails_since = *since,
+            Event::ClientConnect(connect) => self.on_connect(&cx.facts, connect),
+            Event::Checked {
+                server,
+                purpose,
+                result,
+            } if result.is_verdict() => {
+                if let Some(place) = placement::of(&cx.facts, *server) {
+                    self.measure_silence(cx, &place, *purpose, result);
+                    self.on_result(cx, &place, *purpose, result);
+                    if *purpose == CheckPurpose::Suspicion {
+                        self.count_probe(cx, health, &place, result);
+                    }
+                }
+            }
+            Event::Applied(facts) if facts.config_version != cx.facts.config_version => {
+                self.note_edits(&cx.facts, facts)
+            }
+            _ => {}
+        }
+    }
+
+    pub fn serving(&self, now: Instant) -> Serving {
+        let failure = self.vip_check_fails_since.zip(self.owner_since);
+        Serving {
+            now,
+            application_fails_since: failure.map(|(failed, owned)| failed.max(owned)),
+            ..self.serving.clone()
+        }
+    }
+
+    /// Notes the checks that a new configuration has added or changed.
+    fn note_edits(&mut self, before: &Facts, after: &Facts) {
+        for place in placement::all(after) {
+            if let Some(check) = place.check()
+                && let Some(old) = placement::of(before, place.id)
+                && old.check() != Some(check)
+            {
+                let round = check.inter.max(check.fastinter) + check.total_timeout();
+                self.server(place.id).edited_until = self.now + round * check.fall.into();
+            }
+        }
+    }
+
+    fn advance(&mut self, now: Instant) {
+        if now > self.now + PAUSED_AFTER {
+            self.runs_since = now;
+        }
+        self.now = now;
+    }
+
+    fn server(&mut self, id: ServerId) -> &mut ServerEvidence {
+        self.servers.entry(id).or_default()
+    }
+
+    fn gets_clients(&self, server: ServerId) -> bool {
+        let record = self.serving.servers.get(&server);
+        record.is_some_and(|record| record.gets_clients)
+    }
+}

@@ -1,0 +1,213 @@
+//! Keeps the evidence current: it follows the VIP, the routes and the agents' reports. A failed
+//! port is probed until it opens, so that no failure lasts merely because no client has tried again.
+
+use super::failures::PROBE_AFTER;
+use super::parts::{Effect, Part, announced_ports};
+use super::{Evidence, ServerHealth};
+use crate::base::id::ServerId;
+use crate::base::time::Instant;
+use crate::control::availability::{CRITICAL_AFTER, gets_clients};
+use crate::control::controller::context::Context;
+use crate::control::controller::{Action, CheckPurpose};
+use crate::model::check::{Probe, ProbeOrigin};
+use crate::model::{AdminState, Source};
+use crate::routing::view::Routes;
+use crate::state::Facts;
+use crate::state::placement::{self, Placement};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+const REVIEW_EVERY: Duration = Duration::from_millis(200);
+/// The failing servers of one review, which runs on the lease thread. The next review continues.
+const REVIEWED_MAX: usize = 64;
+
+impl Evidence {
+    /// Call it last in each step.
+    pub fn review(&mut self, cx: &Context<'_>, health: &ServerHealth, actions: &mut Vec<Action>) {
+        // An agent that reports again says itself whether its applications have restarted.
+        self.cold_until.retain(|node, until| {
+            self.now < *until && !(cx.runs_checks() && health.has_report_of(*node))
+        });
+        let mut before = std::mem::take(&mut self.closed);
+        for (server, ports) in cx.refusal_evidence().closed {
+            for port in ports {
+                let since = before.get(&(server, port)).unwrap_or(&self.now);
+                self.closed.insert((server, port), *since);
+            }
+        }
+        if self.closed != before {
+            actions.push(Action::Refresh);
+        }
+        if !cx.answers_for_vip() {
+            return self.follow_other_owner(cx);
+        }
+        if self.owner_since.is_none() {
+            self.owner_since = Some(self.now);
+            // Every closed port is a new failure for a new owner.
+            before.clear();
+            // Only the previous owner may know that these ports have ever worked.
+            for (place, port) in announced_ports(&cx.facts) {
+                self.on_lost_port(&cx.facts, &place, port);
+            }
+        }
+        let before: BTreeSet<_> = before.into_keys().collect();
+        for (server, port) in &before ^ &self.closed.keys().copied().collect() {
+            self.on_listener_changed(cx, server, port);
+        }
+        if self.now >= self.next_review {
+            self.next_review = self.now + REVIEW_EVERY;
+            self.review_failures(cx, actions);
+        }
+    }
+
+    fn follow_other_owner(&mut self, cx: &Context<'_>) {
+        if self.owner_since.take().is_some() {
+            self.previous_owner_until = self.now;
+            for server in self.servers.values_mut() {
+                server.failures.clear();
+            }
+            for record in Arc::make_mut(&mut self.serving.servers).values_mut() {
+                record.forget_failures();
+            }
+        } else if cx.survival.heard_survivor(self.now).is_some() {
+            self.previous_owner_until = self.now;
+        } else if let Some((_, at)) = cx.leaders.heard().filter(|(n, _)| *n != cx.settings.me) {
+            self.previous_owner_until = self.previous_owner_until.max(at);
+        }
+    }
+
+    fn on_listener_changed(&mut self, cx: &Context<'_>, server: ServerId, port: u16) {
+        let Some(place) = placement::of(&cx.facts, server) else {
+            return;
+        };
+        if self.closed.contains_key(&(server, port)) {
+            return self.on_lost_port(&cx.facts, &place, port);
+        }
+        // A port also leaves the list when its agent stops reporting. The probes then decide.
+        let node = place.node_id().filter(|node| !cx.silent.contains(node));
+        let has_report = node.and_then(|node| cx.report_of(node)).is_some();
+        // An agent also omits a closed port after its restart, and while it cannot list the
+        // listeners. That must not end a failure that the status may already show.
+        let failure = self.server(server).failures.get(&Part::Port(port)).copied();
+        let has_lasted = failure.is_some_and(|f| self.now >= f.since + CRITICAL_AFTER);
+        // A firewall may block the probe for good, unless the clients' connections take its path.
+        let frontends = cx.facts.frontends_of(&place.backend.name);
+        let is_representative =
+            place.backend.source != Source::ClientIp && !frontends.iter().any(|f| f.is_direct());
+        let needs_probe = has_lasted && is_representative && self.gets_clients(server);
+        if has_report && !needs_probe {
+            self.on_open(&cx.facts, &place, port, self.now);
+            self.publish(&cx.facts, &place, self.gets_clients(server));
+        }
+    }
+
+    fn review_failures(&mut self, cx: &Context<'_>, actions: &mut Vec<Action>) {
+        let facts = &*cx.facts;
+        let mut reported = BTreeSet::new();
+        for (_, report) in cx.reachable_reports() {
+            if report.config_version == facts.config_version {
+                reported.extend(&report.failing);
+            }
+        }
+        let failing = self.servers.iter().filter(|(_, s)| !s.failures.is_empty());
+        let mut due = &reported | &failing.map(|(id, _)| *id).collect();
+        due.retain(|id| Some(*id) >= self.next_reviewed && self.gets_clients(*id));
+        self.next_reviewed = due.iter().nth(REVIEWED_MAX).copied();
+        let due = due.into_iter().take(REVIEWED_MAX);
+        for place in due.filter_map(|id| placement::of(facts, id)) {
+            if reported.contains(&place.id) {
+                self.on_failed(facts, &place, Part::NodeCheck, self.now);
+            } else {
+                self.server(place.id).failures.remove(&Part::NodeCheck);
+            }
+            // The configuration or an override may have changed.
+            let failures = &mut self.server(place.id).failures;
+            failures.retain(|part, _| part.effect(facts, &place) != Effect::None);
+            self.probe_failures(&place, actions);
+            self.publish(facts, &place, true);
+        }
+    }
+
+    fn probe_failures(&mut self, place: &Placement<'_>, actions: &mut Vec<Action>) {
+        let server = place.id;
+        for (part, failure) in &mut self.servers.entry(server).or_default().failures {
+            if self.now < failure.probe_at {
+                continue;
+            }
+            if let Part::Port(port) = *part
+                && !self.closed.contains_key(&(server, port))
+                && let Some(address) = place.address()
+            {
+                failure.probe_at = self.now + PROBE_AFTER;
+                actions.push(Action::Probe {
+                    server,
+                    probe: Probe::connect((address, port).into(), PROBE_AFTER),
+                    purpose: CheckPurpose::Port(port),
+                });
+            } else if *part == Part::Check
+                && let Some(check) = place.check()
+                && check.fastinter > CRITICAL_AFTER / 2
+                && let Some(probe) = place.probe(ProbeOrigin::Owner)
+            {
+                // One lost reply would otherwise become critical before the next check.
+                failure.probe_at = self.now + check.fastinter + check.total_timeout();
+                actions.push(Action::Probe {
+                    server,
+                    probe,
+                    purpose: CheckPurpose::Repeat,
+                });
+            }
+        }
+    }
+
+    /// Records which servers get new clients from `now`.
+    pub fn note_routes(&mut self, facts: &Facts, now: Instant, before: &Routes, after: &Routes) {
+        self.advance(now);
+        let is_reconfigured = self.config_version != facts.config_version;
+        if is_reconfigured {
+            self.config_version = facts.config_version;
+            self.serving.configured_at = now;
+            self.servers
+                .retain(|id, _| placement::of(facts, *id).is_some());
+            Arc::make_mut(&mut self.serving.servers).retain(|id, _| self.servers.contains_key(id));
+            self.proven
+                .retain(|backend, _| !facts.frontends_of(backend).is_empty());
+        }
+        for (i, backend) in after.backends.iter().enumerate() {
+            let old = before.backends.get(i);
+            if !is_reconfigured && old.is_some_and(|old| Arc::ptr_eq(old, backend)) {
+                continue;
+            }
+            for server in &backend.servers {
+                let gets_clients = gets_clients(backend, server);
+                let got_clients = self.serving.servers.get(&server.id).map(|r| r.gets_clients);
+                if got_clients != Some(gets_clients)
+                    && let Some(place) = placement::of(facts, server.id)
+                {
+                    let has_failed = !server.up && server.admin == AdminState::Ready;
+                    self.on_verdict(facts, &place, has_failed);
+                    self.publish(facts, &place, gets_clients);
+                }
+            }
+        }
+    }
+
+    /// Handles a server that begins or ceases to get new clients.
+    fn on_verdict(&mut self, facts: &Facts, place: &Placement<'_>, has_failed: bool) {
+        // The verdict of the server's own agent can come before any connect has timed out.
+        if has_failed && self.owner_since.is_some() {
+            let onset = self.onset(place, self.now);
+            if let Some(record) = Arc::make_mut(&mut self.serving.servers).get_mut(&place.id) {
+                record.update(self.now, true, Some(onset));
+            }
+        }
+        // The verdict replaces what the check covers. Any other port must still open.
+        let failures = &mut self.servers.entry(place.id).or_default().failures;
+        failures.retain(|part, _| match *part {
+            Part::Port(port) if self.closed.contains_key(&(place.id, port)) => true,
+            _ => part.effect(facts, place) == Effect::Port,
+        });
+        self.next_review = self.now;
+    }
+}
