@@ -1,6 +1,6 @@
 //! What the loss of servers means for clients. This is only advice: the agent's guards decide.
 
-use crate::states::{backends, is_node_lost, servers_by_backend};
+use crate::states::{backends, is_node_lost, servers_by_backend, usability};
 use ha_proto::control::{Endurance, ServerStatus, StatusReply};
 use ha_proto::{AdminMode, Machine, ServerDetail};
 use std::collections::{BTreeMap, BTreeSet};
@@ -59,7 +59,7 @@ impl<'a> Fallback<'a> {
     pub fn of(status: &StatusReply, backend: &str, rest: &[&'a ServerStatus]) -> Self {
         let usable = |names: &[&str]| -> Vec<&'a ServerStatus> {
             let all = rest.iter().copied();
-            all.filter(|s| names.contains(&s.backend.as_str()) && s.serves_clients())
+            all.filter(|s| names.contains(&s.backend.as_str()) && serves(s))
                 .collect()
         };
         let own = usable(&[backend]);
@@ -89,6 +89,11 @@ impl<'a> Fallback<'a> {
     }
 }
 
+/// Whether the server works for every frontend of its backend, also for a direct one.
+fn serves(server: &ServerStatus) -> bool {
+    usability(server).works() && server.direct_problem().is_none()
+}
+
 /// Whether the server is passive, and would get clients once it is active.
 fn is_spare(status: &StatusReply, server: &ServerStatus) -> bool {
     server.is_passive()
@@ -115,9 +120,7 @@ fn serving_nodes(status: &StatusReply) -> BTreeMap<&str, BTreeSet<&str>> {
             .peekable();
         servers.peek()?;
         let nodes: Option<BTreeSet<&str>> = servers
-            .filter(|s| s.serves_clients() || is_spare(status, s))
-            // A machine without power stays UP until enough of its checks have timed out.
-            .filter(|s| !(s.state().is_changing() && is_node_lost(status, s)))
+            .filter(|s| serves(s) || is_spare(status, s))
             .map(|s| node_of.get(&s.id).copied())
             .collect();
         Some((frontend.backend.as_str(), nodes?))

@@ -5,6 +5,7 @@ use ha_core::base::units::span;
 use ha_core::control::availability::port_of_subject;
 use ha_core::control::conditions::ConditionKind;
 use ha_core::model::check::{CheckStatus, HealthReason};
+use ha_core::routing::usability::Usability;
 use ha_proto::control::{ApplicationStatus, FrontendStatus, NodeStatus, ServerStatus, StatusReply};
 use ha_proto::{AdminMode, Machine, NodeState, ServerDetail, ServerMode, ServerState};
 use std::collections::BTreeMap;
@@ -118,10 +119,8 @@ fn translate(status: &str) -> (Label, String) {
     use Tone::{Bad, Good, Planned, Warning};
     let ServerState { mode, detail, .. } = ServerState::parse(status);
     let (state, remark) = match (mode, detail) {
-        (Up, Changing(..)) => (
-            Label(Warning, "Failing"),
-            "failed a check, but still gets clients",
-        ),
+        // A new or returning server starts as `UP 1/3`.
+        (Up, Changing(..)) => (Label(Good, "Up"), "is being checked"),
         (Up | Drain, Warmup) => (
             Label(Warning, "Warming up"),
             "already has clients, because no other server was usable",
@@ -151,30 +150,43 @@ pub fn is_node_lost(status: &StatusReply, server: &ServerStatus) -> bool {
     nodes.any(|n| n.name == server.node && n.state() == NodeState::Unreachable)
 }
 
-/// A server's last known state, and a remark.
-pub fn last_known(status: &StatusReply, server: &ServerStatus) -> (Label, String) {
-    match server.is_passive() && server.admin() == AdminMode::Ready && !is_node_lost(status, server)
-    {
-        // Only a current check tells a passive application from a stopped one.
-        true if server.state().is_stale => (Label(Tone::Planned, "Not active"), String::new()),
-        true => (
-            Label(Tone::Planned, "Passive"),
-            "another server is active".to_owned(),
-        ),
-        false if is_unconfirmed(server) => (Label(Tone::Good, "Up"), "is being checked".to_owned()),
-        false => translate(&server.status),
-    }
-}
-
-/// A new or returning server starts as `UP 1/3`, although its latest check has not failed.
-fn is_unconfirmed(server: &ServerStatus) -> bool {
+/// The leader's answer. A leader before 0.7 gives none, so its checks stand in.
+pub fn usability(server: &ServerStatus) -> Usability {
     use CheckStatus::{L4Ok, L6Ok, L7Ok, ProcOk};
+    if let Some(answer) = Usability::from_word(&server.usability) {
+        return answer;
+    }
     let state = server.state();
     let passes = [L4Ok, L6Ok, L7Ok, ProcOk].map(CheckStatus::word);
     let has_passed = passes.iter().any(|code| server.check.starts_with(code));
-    state.mode == ServerMode::Up
-        && state.is_changing()
-        && (has_passed || server.awaits_first_check())
+    let has_failed = state.is_changing() && !has_passed && !server.awaits_first_check();
+    match state.mode {
+        ServerMode::Up if has_failed => Usability::Failing,
+        ServerMode::Up | ServerMode::Unchecked => Usability::Serving,
+        ServerMode::Drain => Usability::StickyOnly,
+        ServerMode::Down if state.detail == ServerDetail::Warmup => Usability::Warming,
+        ServerMode::Down | ServerMode::Unknown => Usability::Down,
+        ServerMode::Maintenance => Usability::TakenOut,
+    }
+}
+
+/// A server's last known state, and a remark.
+pub fn last_known(status: &StatusReply, server: &ServerStatus) -> (Label, String) {
+    use Tone::{Bad, Planned, Warning};
+    let is_passive =
+        server.is_passive() && server.admin() == AdminMode::Ready && !is_node_lost(status, server);
+    let (label, remark) = match usability(server) {
+        // Only a current check tells a passive application from a stopped one.
+        _ if is_passive && server.state().is_stale => (Label(Planned, "Not active"), ""),
+        _ if is_passive => (Label(Planned, "Passive"), "another server is active"),
+        Usability::Failing => (
+            Label(Warning, "Failing"),
+            "failed a check or a connection, but clients still try it",
+        ),
+        Usability::Silent => (Label(Bad, "Not answering"), "is only a last resort"),
+        _ => return translate(&server.status),
+    };
+    (label, remark.to_owned())
 }
 
 pub fn of_server(status: &StatusReply, server: &ServerStatus) -> Label {
@@ -209,7 +221,7 @@ pub fn of_machine(status: &StatusReply, machine: &Machine<'_>) -> String {
 
 /// The state of a server that a command waits for, as a part of a sentence.
 pub fn of_awaited(status: &StatusReply, server: &ServerStatus) -> String {
-    if is_unconfirmed(server) {
+    if usability(server).works() && server.state().is_changing() {
         return "being checked".to_owned();
     }
     of_server(status, server).1.to_lowercase()

@@ -15,6 +15,7 @@ use crate::trust::message_reply;
 use crate::validate::{fits, optional, reason_fits, target};
 use ha_core::base::id::ServerId;
 use ha_core::base::time::Timestamp;
+use ha_core::control::controller::Controller;
 use ha_core::model::{AdminState, StickyPolicy};
 use ha_core::state::command::{AdminChange, AdminTarget, Command, HealthOverride, Outcome};
 use ha_core::state::stored_text::reword;
@@ -77,9 +78,9 @@ pub(crate) async fn set_state(
     let can_confirm = r.asked.is_some() || r.expect_order.is_some();
     let takes_out = order.state != AdminState::Ready;
     if to == Destination::RaftLog && takes_out && can_confirm && !r.force && !r.yes {
-        let checks = cx.check_statuses().await;
-        let is_silent = |id: ServerId| checks.get(&id).is_some_and(|(_, _, is_silent)| *is_silent);
-        let short = facts.shortages(&target, &order, began, is_silent);
+        let checks = cx.ask_per_server(Controller::check_report).await;
+        let is_unanswered = |id: ServerId| checks.get(&id).is_some_and(|c| c.is_unanswered);
+        let short = facts.shortages(&target, &order, began, is_unanswered);
         if !short.is_empty() {
             let short: Vec<String> = short.iter().map(ToString::to_string).collect();
             return Err(RequestError::confirm(short.join("; ")));

@@ -41,6 +41,7 @@ use ha_core::control::problem::{Problem, Symptom};
 use ha_core::model::{AdminState, ClusterConfig, Frontend, Group, GroupMember, Member, VirtualIp};
 use ha_core::routing::named_routes::NamedRoutes;
 use ha_core::routing::proxy_stats::{ProxyCounters, RefusalCount};
+use ha_core::routing::usability::Usability;
 use ha_core::routing::view::{ClientKind, ServerView};
 use ha_core::state::command::{AdminTarget, DrainEnd};
 use ha_core::state::events::{EventKind, EventTarget};
@@ -105,9 +106,9 @@ impl StatusService {
 
     async fn assemble(&self) -> Result<(pb::StatusReply, Vec<Problem>), RequestError> {
         let (now, mut snapshot, old) = self.cx.status_and_staleness().await?;
-        snapshot.checks = self.cx.check_statuses().await;
+        snapshot.checks = self.cx.ask_per_server(Controller::check_report).await;
         snapshot.survivor_changes = self.cx.survivor_changes().await;
-        snapshot.warmups = self.cx.warmups(now).await;
+        snapshot.usabilities = snapshot.routes.usabilities();
         let planned_moves = planned_move::effects(&self.cx).await;
         let next_owner = &self.cx.consensus.carry_over().next_owner;
         // This comes before all counts, so that a list that arrives meanwhile is not missed.
@@ -128,11 +129,6 @@ impl StatusService {
                 .ask(Controller::vip_verdict)
                 .await
                 .unwrap_or_default()
-        } else {
-            Default::default()
-        };
-        let failures = if has(ConditionKind::ServerDown) || has(ConditionKind::BackendDown) {
-            self.cx.ask_per_server(Controller::last_failure).await
         } else {
             Default::default()
         };
@@ -268,9 +264,7 @@ impl StatusService {
             conditions: symptoms.conditions(),
         };
         let to_start = self.cx.voters_to_start(&snapshot);
-        let mut problems = problems::group(
-            &symptoms, &status, facts, &snapshot, &failures, &to_start, &probe,
-        );
+        let mut problems = problems::group(&symptoms, &status, facts, &snapshot, &to_start, &probe);
         if is_current {
             problems.extend(held_alerts);
         }
@@ -503,6 +497,13 @@ pub(crate) fn server_status(
         forced.map_or(0, |f| f.since.0),
     ];
     let gets_no_clients = direct.is_only_direct(&b.name) && direct_problem(facts, id).is_some();
+    let warm_at = checks.and_then(|checks| checks.warm_at);
+    let is_cut_off = gets_no_clients && standing.up && standing.admin == AdminState::Ready;
+    let mut usability = snapshot.usabilities.get(&id).copied();
+    if is_cut_off {
+        // The routes do not know the faults of direct mode, because the proxy could still connect.
+        usability = Some(Usability::Down);
+    }
     let direct = direct.server(place);
     let connections = direct.as_ref().and_then(|d| d.connections).unwrap_or(0);
     pb::ServerStatus {
@@ -515,10 +516,8 @@ pub(crate) fn server_status(
             Some(_) if place.address().is_none() && standing.admin != AdminState::Maintenance => {
                 ServerState::new(ServerMode::Down, ServerDetail::NotJoined).to_string()
             }
-            _ if gets_no_clients && standing.up && standing.admin == AdminState::Ready => {
-                ServerState::new(ServerMode::Down, ServerDetail::Direct).to_string()
-            }
-            _ => standing.status_text(checks.map(|(words, ..)| words.as_str())),
+            _ if is_cut_off => ServerState::new(ServerMode::Down, ServerDetail::Direct).to_string(),
+            _ => standing.status_text(checks.map(|checks| checks.status.as_str())),
         },
         admin: standing.admin.word().to_owned(),
         own_drain_ends: facts
@@ -538,7 +537,7 @@ pub(crate) fn server_status(
         backup: s.backup,
         since_ms: since.into_iter().max().unwrap_or_default(),
         check: match (checks, health) {
-            (Some((_, last, _)), _) => last.clone(),
+            (Some(checks), _) => checks.last.clone(),
             (None, Some(health)) => health.why.to_string(),
             (None, None) => String::new(),
         },
@@ -558,7 +557,8 @@ pub(crate) fn server_status(
         connect_errors: count.connect_errors,
         order: facts.order_of(&AdminTarget::Servers(vec![id])),
         forced_until_ms: forced.and_then(|f| f.until).map_or(0, |until| until.0),
-        warmup_left_ms: snapshot.warmups.get(&id).copied().map_or(0, millis),
+        warmup_left_ms: warm_at.map_or(0, |at| millis(at.saturating_since(snapshot.taken_at))),
+        usability: usability.map_or("", Usability::word).to_owned(),
         throttle: throttle.map_or(0, u32::from),
         dns_name: s.dns_name.clone().unwrap_or_default(),
         direct,

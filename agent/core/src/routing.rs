@@ -20,5 +20,6 @@ pub mod session_log;
 pub mod spill_over;
 pub mod spread;
 pub mod sticky_use;
+pub mod usability;
 pub mod view;
 pub mod waiters;

@@ -9,12 +9,13 @@ use ha_core::base::units::millis;
 use ha_core::control::availability::Serving;
 use ha_core::control::conditions::serving_without_quorum;
 use ha_core::control::controller::{
-    Controller, FaultTolerance, NodeReport, RaftRole, RaftStatus, Urgency,
+    CheckReport, Controller, FaultTolerance, NodeReport, RaftRole, RaftStatus, Urgency,
 };
 use ha_core::control::failover_report::ClockReading;
 use ha_core::control::lease::VoterSets;
 use ha_core::control::quorum_advice::{Survey, advise, nodes_to_start};
 use ha_core::control::survivor::SegmentFault;
+use ha_core::routing::usability::Usability;
 use ha_core::routing::view::Routes;
 use ha_core::state::overlay::Overlay;
 use ha_node::consensus::ProposeError;
@@ -280,22 +281,6 @@ impl Context {
         Ok((now, snapshot, old))
     }
 
-    /// The status and the last result of each checked server.
-    pub(crate) async fn check_statuses(&self) -> BTreeMap<ServerId, (String, String, bool)> {
-        self.ask_per_server(Controller::check_status).await
-    }
-
-    /// The remaining time of each running warm-up.
-    pub(crate) async fn warmups(&self, now: Instant) -> BTreeMap<ServerId, Duration> {
-        if !self.is_survivor() && !self.consensus.facts().health.values().any(|h| h.warms) {
-            return BTreeMap::new();
-        }
-        let ends = self.ask_per_server(Controller::warmup_end).await;
-        ends.into_iter()
-            .map(|(id, end)| (id, end.saturating_since(now)))
-            .collect()
-    }
-
     /// Queries the controller for each server. The lease thread handles only a few in one iteration.
     pub(crate) async fn ask_per_server<T: Send + 'static>(
         &self,
@@ -369,17 +354,17 @@ impl From<QuorumLoss> for pb::MayBeOld {
 
 /// A snapshot of the state that only the controller has.
 pub(crate) struct ControllerStatus {
+    pub(crate) taken_at: Instant,
     pub(crate) raft: RaftStatus,
     pub(crate) lease_until: Option<Instant>,
     pub(crate) unreachable: BTreeSet<NodeId>,
     pub(crate) handing_over_to: Option<NodeId>,
     pub(crate) reports: BTreeMap<NodeId, NodeReport>,
-    /// Filled in by [`Context::check_statuses`] where it is needed.
-    pub(crate) checks: BTreeMap<ServerId, (String, String, bool)>,
+    /// These two are filled in only for the status.
+    pub(crate) checks: BTreeMap<ServerId, CheckReport>,
+    pub(crate) usabilities: BTreeMap<ServerId, Usability>,
     /// Filled in by [`Context::survivor_changes`] where it is needed.
     pub(crate) survivor_changes: BTreeMap<ServerId, Timestamp>,
-    /// Filled in by [`Context::warmups`] where it is needed.
-    pub(crate) warmups: BTreeMap<ServerId, Duration>,
     pub(crate) overlay: Overlay,
     pub(crate) serving: Serving,
     pub(crate) successor: Option<NodeId>,
@@ -411,6 +396,7 @@ impl ControllerStatus {
         ControllerStatus {
             routes: LazyLock::new(Box::new(move || Routes::from_facts(&of, &with))),
             overlay,
+            taken_at: now,
             serving: c.serving(now),
             me: c.me(),
             fault_tolerance: c.fault_tolerance(now),
@@ -429,7 +415,7 @@ impl ControllerStatus {
                 .collect(),
             checks: BTreeMap::new(),
             survivor_changes: BTreeMap::new(),
-            warmups: BTreeMap::new(),
+            usabilities: BTreeMap::new(),
             successor: c.successor(Urgency::Advisable),
             starved_server: c.starved_server(),
             drain_successor: c.successor(Urgency::Planned),

@@ -8,9 +8,9 @@ use ha_core::state::placement::{self, Placement};
 use ha_core::state::{Facts, server_status};
 
 /// The latest result, unless the application has answered.
-fn silence<'a>(snapshot: &'a ControllerStatus, place: &Placement<'_>) -> Option<&'a str> {
-    let (_, last, is_silent) = snapshot.checks.get(&place.id)?;
-    is_silent.then_some(last)
+fn unanswered<'a>(snapshot: &'a ControllerStatus, place: &Placement<'_>) -> Option<&'a str> {
+    let checks = snapshot.checks.get(&place.id)?;
+    checks.is_unanswered.then_some(&checks.last)
 }
 
 pub(super) fn is_passive(
@@ -18,7 +18,8 @@ pub(super) fn is_passive(
     snapshot: &ControllerStatus,
     place: &Placement<'_>,
 ) -> bool {
-    server_status::is_passive(facts, &snapshot.overlay, place) && silence(snapshot, place).is_none()
+    server_status::is_passive(facts, &snapshot.overlay, place)
+        && unanswered(snapshot, place).is_none()
 }
 
 /// Turns the notice of a server that should be passive into a warning if it does not answer.
@@ -37,7 +38,7 @@ pub(super) fn warn_of_stopped(
     for place in placement::all(facts).filter(spare) {
         let name = place.name();
         let is_its = |c: &&mut Condition| c.kind == ConditionKind::ServerDown && c.subject == name;
-        if let Some(last) = silence(snapshot, &place)
+        if let Some(last) = unanswered(snapshot, &place)
             && let Some(condition) = conditions.iter_mut().find(is_its)
         {
             condition.severity = Severity::Warning;

@@ -14,14 +14,12 @@ mod servers;
 use crate::context::quorum::ControllerStatus;
 use crate::name_list::{NAMES_MAX, listed};
 use crate::status::symptoms::Symptoms;
-use ha_core::base::id::{NodeId, ServerId};
-use ha_core::base::time::Timestamp;
+use ha_core::base::id::NodeId;
 use ha_core::control::conditions::ConditionKind;
 use ha_core::control::mesh::path_name;
 use ha_core::control::problem::{Card, Problem, ProblemId, ProblemKind, Symptom};
 use ha_core::control::vip_probe::VipVerdict;
 use ha_core::model::Severity;
-use ha_core::model::check::HealthReason;
 use ha_core::state::Facts;
 use ha_proto::control::{ServerStatus, StatusReply};
 use std::cmp::Reverse;
@@ -33,7 +31,6 @@ pub(super) fn group(
     status: &StatusReply,
     facts: &Facts,
     snapshot: &ControllerStatus,
-    failures: &BTreeMap<ServerId, HealthReason>,
     to_start: &BTreeSet<NodeId>,
     probe: &VipVerdict,
 ) -> Vec<Problem> {
@@ -45,10 +42,8 @@ pub(super) fn group(
         status,
         facts,
         snapshot,
-        failures,
         probe,
         symptoms: &symptoms.all,
-        wall: symptoms.wall,
         to_start: to_start.iter().map(|id| facts.node_name(*id)).collect(),
         by_backend,
         unexplained: BTreeMap::new(),
@@ -83,13 +78,10 @@ struct Grouping<'a> {
     status: &'a StatusReply,
     facts: &'a Facts,
     snapshot: &'a ControllerStatus,
-    /// The latest check of each server, if it failed.
-    failures: &'a BTreeMap<ServerId, HealthReason>,
     to_start: Vec<String>,
     by_backend: BTreeMap<&'a str, Vec<&'a ServerStatus>>,
     probe: &'a VipVerdict,
     symptoms: &'a [Symptom],
-    wall: Timestamp,
     /// The symptoms that no rule has taken yet.
     unexplained: BTreeMap<ProblemId, Vec<Symptom>>,
     problems: Vec<Problem>,

@@ -23,7 +23,6 @@ const KNOWN_WITHOUT_QUORUM: [ConditionKind; 5] =
 /// Everything that is wrong, most severe first.
 pub(super) struct Symptoms {
     pub(super) all: Vec<Symptom>,
-    pub(super) wall: Timestamp,
     /// When this agent first observed each condition.
     observed: BTreeMap<ProblemId, Timestamp>,
     /// This node leads with a quorum.
@@ -64,7 +63,6 @@ impl Symptoms {
         all.sort_by_key(|symptom| Reverse(symptom.severity));
         Symptoms {
             all,
-            wall,
             observed,
             is_current,
         }

@@ -313,13 +313,14 @@ async fn more_active_servers_than_expected_are_a_warning() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_server_on_a_lost_node_is_a_destination_only_after_its_next_check() {
+async fn a_server_on_a_lost_node_is_a_destination_only_while_it_answers() {
     let mut cluster = TestCluster::start(3, &SITE.replace("1s", "5s")).await;
     set_failing(&cluster, 3, true);
     sleep(Duration::from_secs(20)).await;
     cluster.kill(2).await;
-    for (seconds, names) in [(3, "node-1"), (12, "node-1 and node-2")] {
-        sleep(Duration::from_secs(seconds)).await;
+    for (answers, names) in [(true, "node-1 and node-2"), (false, "node-1")] {
+        set_failing(&cluster, 2, !answers);
+        sleep(Duration::from_secs(2)).await;
         let problems = cluster.status(3).await.problems;
         let stopped = problems.iter().find(|p| p.subject == "app/c").unwrap();
         assert_eq!(stopped.effect, format!("Devices now use {names}."));

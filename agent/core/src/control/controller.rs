@@ -57,7 +57,7 @@ pub use event::{CheckPurpose, Event, NodeReport, RaftRole, RaftStatus, Stalls, S
 use health::ServerHealth;
 use health::backend_downtime::AvailabilityTracker;
 pub use health::backend_downtime::BackendAvailability;
-pub use health::checks::{CheckCounts, CheckSnapshot};
+pub use health::checks::{CheckCounts, CheckReport, CheckSnapshot};
 use health::evidence::Evidence;
 use inputs::Inputs;
 use leadership::Leadership;
@@ -396,7 +396,8 @@ impl Controller {
 
     /// The overlay for the next routes. Warming servers that it gives clients to keep them.
     pub fn next_overlay(&mut self) -> Overlay {
-        let overlay = self.overlay();
+        let mut overlay = self.overlay();
+        overlay.failing.clear();
         self.findings.clone_from(&overlay.findings);
         self.early = health::last_resort::update(&self.inputs.facts, overlay.clone());
         Overlay {

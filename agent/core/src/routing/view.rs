@@ -9,6 +9,7 @@ use crate::model::{
     Persistence, Pin, Protocol, SendProxy, Source, StickyPolicy,
 };
 use crate::state::overlay::{EarlyService, Liveness, Overlay};
+use crate::state::server_status::StateCause;
 use crate::state::stick::{StickEntry, StickKey, StickTable};
 use crate::state::{Facts, placement, server_status};
 use std::cell::LazyCell;
@@ -116,6 +117,10 @@ pub struct ServerView {
     /// How a drain treats sticky clients.
     pub sticky: StickyPolicy,
     pub up: bool,
+    /// It is down only because of its warm-up.
+    pub warms: bool,
+    /// See [`Overlay::failing`].
+    pub failing: bool,
     pub liveness: Liveness,
     /// Its ports that have been closed for so long that a sticky client does not retry them.
     pub overdue_ports: BTreeSet<u16>,
@@ -159,30 +164,6 @@ pub enum ClientKind {
     Bound,
     /// The client has no sticky session.
     New,
-}
-
-impl ServerView {
-    pub fn is_suspect(&self) -> bool {
-        self.liveness >= Liveness::Suspect
-    }
-
-    pub fn is_silent(&self) -> bool {
-        self.liveness >= Liveness::Silent
-    }
-
-    /// Whether the server accepts a session of such a client. A suspect server does, as a last
-    /// resort.
-    pub fn accepts(&self, who: ClientKind) -> bool {
-        let by_admin = match (self.admin, who) {
-            (_, ClientKind::Bound) if self.reclaimed => false,
-            (AdminState::Ready, ClientKind::Bound) => true,
-            (AdminState::Ready, ClientKind::New) => self.share > 0,
-            (AdminState::Drain, ClientKind::Bound) => self.sticky == StickyPolicy::Honour,
-            (AdminState::Drain, ClientKind::New) | (AdminState::Maintenance, _) => false,
-        };
-        let in_place = self.substitute.is_none_or(|s| s.now);
-        by_admin && in_place && self.cut.is_none() && self.up && self.address.is_some()
-    }
 }
 
 impl Routes {
@@ -576,6 +557,8 @@ fn backend_view(facts: &Facts, b: &Backend, overlay: &Overlay) -> BackendView {
                 admin: status.admin,
                 sticky: status.sticky,
                 up,
+                warms: status.cause == StateCause::Checks && overlay.warms(facts, id),
+                failing: overlay.failing.contains(&id),
                 liveness,
                 overdue_ports: found.overdue_ports.get(&id).cloned().unwrap_or_default(),
                 dead: found.dead.contains(&id),

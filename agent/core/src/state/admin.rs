@@ -49,14 +49,14 @@ impl Facts {
     /// The backends that already have servers out on other hosts if `order` takes `target` out too.
     /// Empty if the change would be rejected anyway.
     ///
-    /// `is_silent` says whether a server's latest check got no answer. A passive server that
+    /// `is_unanswered` says whether a server's latest check got no answer. A passive server that
     /// answers can take over, so it is not out of service.
     pub fn shortages(
         &self,
         target: &AdminTarget,
         order: &AdminChange,
         at: Timestamp,
-        is_silent: impl Fn(ServerId) -> bool,
+        is_unanswered: impl Fn(ServerId) -> bool,
     ) -> Vec<Shortage> {
         let taken_out = order.state != AdminState::Ready;
         if !taken_out
@@ -71,7 +71,7 @@ impl Facts {
             AdminTarget::Node(node) => p.node_id() == Some(*node),
             AdminTarget::Servers(ids) => ids.contains(&p.id),
         };
-        let why_out = |p: &Placement<'_>| self.why_out(p, is_silent(p.id));
+        let why_out = |p: &Placement<'_>| self.why_out(p, is_unanswered(p.id));
         let backends = self.config.backends.iter();
         let found = backends.filter_map(|backend| {
             let (taken, others): (Vec<_>, Vec<_>) =
@@ -100,7 +100,7 @@ impl Facts {
         self.effective_admin(server, node).state == AdminState::Maintenance
     }
 
-    fn why_out(&self, place: &Placement<'_>, is_silent: bool) -> Option<String> {
+    fn why_out(&self, place: &Placement<'_>, is_unanswered: bool) -> Option<String> {
         let admin = self.effective_admin(place.id, place.node_id());
         if admin.state != AdminState::Ready {
             return Some(match admin.by.as_str() {
@@ -110,7 +110,7 @@ impl Facts {
         }
         let overlay = Overlay::default();
         let is_up = server_status::of(self, &overlay, place).up;
-        let is_passive = !is_silent && server_status::is_passive(self, &overlay, place);
+        let is_passive = !is_unanswered && server_status::is_passive(self, &overlay, place);
         let warms = self.health.get(&place.id).is_some_and(|h| h.warms);
         let state = if warms { "warming up" } else { "down" };
         (!is_up && !is_passive).then(|| state.to_owned())

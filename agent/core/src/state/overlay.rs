@@ -9,6 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Overlay {
     pub findings: Findings,
+    /// The servers whose latest check or connect has failed. The proxy's routes leave them out: a
+    /// session finds that by its own connect, and every change would wake all queued sessions.
+    pub failing: BTreeSet<ServerId>,
     /// The leader's check results, which may be newer than the replicated ones.
     pub health: BTreeMap<ServerId, bool>,
     /// The servers that `health` has as down only because they are warming up.
@@ -70,6 +73,12 @@ pub enum EarlyService {
 }
 
 impl Overlay {
+    /// Whether the server is down only because it is warming up.
+    pub(crate) fn warms(&self, facts: &Facts, id: ServerId) -> bool {
+        let is_stored = facts.health.get(&id).is_some_and(|health| health.warms);
+        self.warming.contains(&id) || (is_stored && !self.health.contains_key(&id))
+    }
+
     /// The warming servers that would take clients if nothing else were usable.
     pub(crate) fn last_resorts<'a>(&'a self, facts: &'a Facts) -> impl Iterator<Item = ServerId> {
         let replicated = facts

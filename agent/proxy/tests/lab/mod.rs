@@ -102,6 +102,8 @@ pub fn server(id: u32, at: SocketAddr) -> ServerView {
         admin: AdminState::Ready,
         sticky: StickyPolicy::Honour,
         up: true,
+        warms: false,
+        failing: false,
         liveness: Liveness::Heard,
         overdue_ports: [].into(),
         dead: false,

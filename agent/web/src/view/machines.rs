@@ -6,6 +6,7 @@ use super::states::{backends, of_node, of_virtual_ips};
 use super::{age, application};
 use crate::form::encoded;
 use crate::snapshot::Snapshot;
+use ha_admin_client::states::usability;
 use ha_core::state::trust::Access;
 use ha_proto::control::{NodeStatus, ServerStatus, StatusReply, VirtualIpStatus};
 use ha_proto::{AdminMode, Machine};
@@ -162,7 +163,7 @@ fn rows(status: &StatusReply) -> Vec<Row<'_>> {
 /// stays in its order, so that no button moves when a server fails.
 fn put_faults_first(servers: &mut [&ServerStatus], shown_max: usize) {
     if servers.len() > shown_max {
-        servers.sort_by_key(|s| s.is_up());
+        servers.sort_by_key(|s| usability(s).works());
     }
 }
 

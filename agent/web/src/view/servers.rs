@@ -4,6 +4,7 @@ use super::scene::{Scene, button, is_out_alone, server_url};
 use super::states::{Tone, of_server};
 use super::{age, grouped, prose};
 use crate::form::encoded;
+use ha_admin_client::states::usability;
 use ha_core::base::units::count;
 use ha_core::state::trust::Access;
 use ha_proto::AdminMode;
@@ -69,7 +70,7 @@ fn sessions(count: u64, is_lower_bound: bool) -> String {
 
 /// Says how many of the servers are in service: `2 of 3 up`, or `1 of 1 up, 1 passive`.
 pub fn share_up<'a>(servers: impl Iterator<Item = &'a ServerStatus> + Clone) -> String {
-    let up = servers.clone().filter(|s| s.is_up()).count();
+    let up = servers.clone().filter(|s| usability(s).works()).count();
     let passive = servers.clone().filter(|s| s.is_passive()).count();
     match (servers.count() - passive, passive) {
         (0, 0) => "none".to_owned(),

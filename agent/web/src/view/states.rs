@@ -143,7 +143,7 @@ mod tests {
             (
                 "UP 2/3",
                 "Failing",
-                "failed a check, but still gets clients",
+                "failed a check or a connection, but clients still try it",
             ),
             ("DOWN", "Down", "tcp 5555: connection timed out"),
             ("DOWN 1/2", "Recovering", "passes its check again"),

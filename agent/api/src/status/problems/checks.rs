@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Failure {
-    Silent,
+    Unanswered,
     HttpStatus(u16),
     Other,
 }
@@ -33,10 +33,12 @@ impl<'a> Grouping<'a> {
         let (id, backend) = (ServerId(server.id), self.backend_name(&server.backend));
         // The replicated health keeps only the first failure, so the latest result is preferred.
         let stored = self.facts.health.get(&id).filter(|h| !h.up);
-        let Some(reason) = self.failures.get(&id).or(stored.map(|h| &h.why)) else {
+        let checks = self.snapshot.checks.get(&id);
+        let latest = checks.and_then(|checks| checks.failure.as_ref());
+        let Some(reason) = latest.or(stored.map(|h| &h.why)) else {
             // A server that is still up has failed only the clients' connections.
-            let failure = if server.is_up() {
-                Failure::Silent
+            let failure = if self.usability(server).fails() {
+                Failure::Unanswered
             } else {
                 Failure::Other
             };
@@ -56,7 +58,7 @@ impl<'a> Grouping<'a> {
             .and_then(|n| n.parse().ok())
         {
             Some(status) => Failure::HttpStatus(status),
-            None if reason.is_connect_failure() => Failure::Silent,
+            None if reason.is_connect_failure() => Failure::Unanswered,
             None => Failure::Other,
         };
         (name.to_owned(), failure)
@@ -101,7 +103,7 @@ impl<'a> Grouping<'a> {
         };
         let (names, machines) = (listed(names), listed(machines));
         let what = match failure {
-            Failure::Silent => format!("{names} on {machines} {is} not answering."),
+            Failure::Unanswered => format!("{names} on {machines} {is} not answering."),
             Failure::HttpStatus(status) => format!(
                 "{names} on {machines} {is} answering the health check with HTTP status {status}."
             ),
@@ -116,10 +118,10 @@ impl<'a> Grouping<'a> {
             _ if has_passive => format!(
                 "Check the application on {machines}, and its role as an active or passive server."
             ),
-            Failure::Silent if servers.iter().any(|s| s.node.is_empty()) => {
+            Failure::Unanswered if servers.iter().any(|s| s.node.is_empty()) => {
                 format!("Check the machine, the network and the {service} of {machines}.")
             }
-            Failure::Silent => format!(
+            Failure::Unanswered => format!(
                 "Start the {service} on {machines}. If that does not help, check the firewall."
             ),
             _ => format!("Check the application and its log on {machines}."),

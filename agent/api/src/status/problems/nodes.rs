@@ -251,9 +251,8 @@ impl Grouping<'_> {
             symptoms.extend(self.take_paths(node, None));
         }
         // The agent may have stopped alone, and a dead machine's checks take time to fail.
-        let (up, out): (Vec<&ServerStatus>, Vec<&ServerStatus>) = servers
-            .into_iter()
-            .partition(|s| s.is_up() && !self.is_failing(s));
+        let (up, out): (Vec<&ServerStatus>, Vec<&ServerStatus>) =
+            servers.into_iter().partition(|s| self.usability(s).works());
         let clients = if !up.is_empty() {
             format!(
                 "Devices stay on {} only if its application still answers.",

@@ -3,12 +3,13 @@
 use super::checks::machine;
 use super::{Grouping, NAMES_MAX, highest, listed, paragraph, words};
 use ha_core::base::id::ServerId;
-use ha_core::control::conditions::ConditionKind::{BackendDown, NodeDown, QuorumLost, ServerDown};
+use ha_core::control::conditions::ConditionKind::{BackendDown, ServerDown};
 use ha_core::control::problem::{Card, Symptom};
 use ha_core::model::{OnDown, Severity};
-use ha_core::state::server_status;
+use ha_core::routing::usability::Usability;
+use ha_core::state::server_status::{self, StateCause};
+use ha_proto::ServerDetail;
 use ha_proto::control::ServerStatus;
-use ha_proto::{ServerDetail, ServerMode};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Further machines or backends share one problem, which bounds the work for each status.
@@ -29,17 +30,22 @@ enum Cause {
 
 impl<'a> Grouping<'a> {
     fn cause(&self, server: &ServerStatus) -> Cause {
-        let state = server.state();
-        match (state.mode, state.detail) {
-            (ServerMode::Down, ServerDetail::None) => Cause::Checks,
-            (ServerMode::Down, ServerDetail::Changing(..)) => Cause::Recovering,
-            (ServerMode::Down, ServerDetail::Warmup) => Cause::Warmup,
-            (ServerMode::Down, ServerDetail::Forced) => Cause::Forced,
-            (ServerMode::Down, ServerDetail::NotJoined) => Cause::NotJoined,
-            (ServerMode::Up | ServerMode::Drain, ServerDetail::Warmup) => Cause::LastResort,
-            _ if server.is_up() && self.is_failing(server) => Cause::Checks,
+        let Some(place) = self.place(server) else {
+            return Cause::Other;
+        };
+        let state = server_status::of(self.facts, &self.snapshot.overlay, &place);
+        let checks = self.snapshot.checks.get(&place.id);
+        let is_recovering = checks.is_some_and(|checks| checks.is_recovering);
+        match (self.usability(server), state.cause) {
+            (_, StateCause::LastResort) => Cause::LastResort,
+            (Usability::Down, _) if place.address().is_none() => Cause::NotJoined,
+            (Usability::Down, StateCause::Override) => Cause::Forced,
+            (Usability::Down, StateCause::Checks) if is_recovering => Cause::Recovering,
+            (Usability::Down, StateCause::Checks) => Cause::Checks,
+            (Usability::Warming, _) => Cause::Warmup,
+            (usability, _) if usability.fails() => Cause::Checks,
             // The checks say UP before that change is committed.
-            (ServerMode::Up, _) => Cause::Recovering,
+            (usability, _) if usability.works() => Cause::Recovering,
             _ => Cause::Other,
         }
     }
@@ -56,25 +62,10 @@ impl<'a> Grouping<'a> {
             .collect()
     }
 
-    /// Whether the latest check or connection has failed, with or without a verdict.
-    pub(super) fn is_failing(&self, server: &ServerStatus) -> bool {
-        self.snapshot
-            .serving
-            .failing_since(ServerId(server.id))
-            .is_some()
-    }
-
-    /// Whether the server's node is missing, and no check has shown yet that only its agent stopped.
-    fn may_have_died(&self, server: &ServerStatus) -> bool {
-        let is_loss =
-            |s: &&Symptom| s.is(QuorumLost) || (s.is(NodeDown) && s.id.subject == server.node);
-        let was_checked = || {
-            let lost = self.symptoms.iter().find(is_loss)?.since?;
-            let place = self.place(server)?;
-            let check = place.check()?;
-            Some(self.wall.saturating_since(lost) > check.inter + check.total_timeout())
-        };
-        self.is_on_missing_node(server) && was_checked() != Some(true)
+    /// The controller may not know a server that has just been added.
+    pub(super) fn usability(&self, server: &ServerStatus) -> Usability {
+        let known = self.snapshot.usabilities.get(&ServerId(server.id));
+        known.copied().unwrap_or(Usability::Serving)
     }
 
     /// Whether the backend has its `expected_up` servers without this one, which may have stopped.
@@ -100,7 +91,7 @@ impl<'a> Grouping<'a> {
             usable.retain(|s| !s.backup);
         }
         // This comes last, because a spare takes over only after the verdict on these.
-        usable.retain(|s| !self.is_failing(s) && !self.may_have_died(s));
+        usable.retain(|s| matches!(self.usability(s), Usability::Serving | Usability::MayBeCold));
         usable
     }
 
@@ -130,7 +121,7 @@ impl<'a> Grouping<'a> {
             true if self
                 .servers_of(backend)
                 .iter()
-                .any(|s| s.state().mode == ServerMode::Drain) =>
+                .any(|s| self.usability(s) == Usability::StickyOnly) =>
             {
                 format!("New devices cannot use {services}.")
             }
@@ -268,7 +259,7 @@ impl<'a> Grouping<'a> {
                 missing.push(machine(server));
             } else if server.admin().is_out() && server.admin_since_ms > 0 {
                 out.push(machine(server));
-            } else if server.state().is_down() || self.is_failing(server) {
+            } else if server.state().is_down() || self.usability(server).fails() {
                 down.entry(self.cause(server)).or_default().push(server);
             }
         }
@@ -344,7 +335,7 @@ impl<'a> Grouping<'a> {
                     "No other server was usable. Devices may fail until the application is ready."
                         .to_owned()
                 }
-                Cause::Checks if servers.iter().any(|s| s.is_up()) => {
+                Cause::Checks if servers.iter().any(|s| self.usability(s).fails()) => {
                     "Its devices may fail until the health check marks it down.".to_owned()
                 }
                 _ => self.effect_of_losing(&servers),

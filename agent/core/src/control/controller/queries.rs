@@ -6,8 +6,9 @@ use super::membership::{absence, voters};
 use super::owner::handover::Handover;
 use super::owner::{disks, handover_policy, successor, vip_watch};
 use super::{
-    BackendAvailability, CheckCounts, CheckSnapshot, Controller, FaultTolerance, LagPolicy,
-    NodeReport, OwnerState, RaftStatus, TakeoverRefusal, Urgency, VoterChangeRefusal, direct,
+    BackendAvailability, CheckCounts, CheckReport, CheckSnapshot, Controller, FaultTolerance,
+    LagPolicy, NodeReport, OwnerState, RaftStatus, TakeoverRefusal, Urgency, VoterChangeRefusal,
+    direct,
 };
 use crate::base::id::{NodeId, ServerId};
 use crate::base::time::Instant;
@@ -15,7 +16,6 @@ use crate::control::availability::Serving;
 use crate::control::carry_over::ResetCause;
 use crate::control::survivor::{PathFaults, SegmentFault};
 use crate::control::vip_probe::{ProbeContext, VipVerdict};
-use crate::model::check::HealthReason;
 use crate::state::Facts;
 use crate::state::overlay::Overlay;
 use std::collections::{BTreeMap, BTreeSet};
@@ -52,22 +52,25 @@ impl Controller {
         };
         Overlay {
             findings: self.evidence.findings(&context_of!(self)),
+            failing: self.evidence.failing(),
             early: self.early.clone(),
             ..health
         }
     }
 
-    /// The status and last check result of a server, in HAProxy's format, and whether that check
-    /// failed without an answer. A node that runs no checks answers from the replicated health,
-    /// because its own results date from when it last led.
-    pub fn check_status(&self, server: ServerId) -> Option<(String, String, bool)> {
-        if !context_of!(self).runs_checks() {
-            // The effective state already tells every other case.
-            let warming = self.inputs.facts.health.get(&server).filter(|h| h.warms)?;
-            return Some(("DOWN (warmup)".to_owned(), warming.why.to_string(), false));
+    /// A node that runs no checks answers from the replicated health, because its own results date
+    /// from when it last led.
+    pub fn check_report(&self, server: ServerId) -> Option<CheckReport> {
+        if context_of!(self).runs_checks() {
+            return self.health.checks().report(server);
         }
-        let (status, last) = self.health.checks().words(server)?;
-        Some((status, last, self.health.checks().is_silent(server)))
+        // The effective state already tells every other case.
+        let warming = self.inputs.facts.health.get(&server).filter(|h| h.warms)?;
+        Some(CheckReport {
+            status: "DOWN (warmup)".to_owned(),
+            last: warming.why.to_string(),
+            ..CheckReport::default()
+        })
     }
 
     /// A server that this VIP owner cannot check, although it can open other connections. On Linux,
@@ -78,18 +81,6 @@ impl Controller {
             .checks()
             .starved_server()
             .filter(|_| is_unexplained)
-    }
-
-    /// The expected end of a server's warm-up, if this node runs the checks.
-    pub fn warmup_end(&self, server: ServerId) -> Option<Instant> {
-        let end = self.health.checks().warm_at(server)?;
-        context_of!(self).runs_checks().then_some(end)
-    }
-
-    /// The result of a server's latest check, if it failed and this node runs the checks.
-    pub fn last_failure(&self, server: ServerId) -> Option<HealthReason> {
-        let failure = self.health.checks().last_failure(server)?;
-        context_of!(self).runs_checks().then_some(failure)
     }
 
     /// When this node's checks last changed a server's health.

@@ -39,6 +39,8 @@ pub(in crate::routing) fn server(id: u32, weight: u16) -> ServerView {
         admin: AdminState::Ready,
         sticky: StickyPolicy::Honour,
         up: true,
+        warms: false,
+        failing: false,
         liveness: Liveness::Heard,
         overdue_ports: [].into(),
         dead: false,

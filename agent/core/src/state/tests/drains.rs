@@ -231,7 +231,7 @@ fn only_the_lock_owner_takes_nodes_out() {
 }
 
 #[test]
-fn a_passive_server_is_out_of_service_only_if_it_is_silent_or_drained() {
+fn a_passive_server_is_out_of_service_only_if_it_is_unanswered_or_drained() {
     let mut log = Log::new();
     let mut one_active = config(3);
     one_active.backends[0].expected_up = 1;
@@ -242,11 +242,11 @@ fn a_passive_server_is_out_of_service_only_if_it_is_silent_or_drained() {
         state: AdminState::Drain,
         ..AdminChange::default()
     };
-    let shortages = |log: &Log, is_silent: bool| {
+    let shortages = |log: &Log, is_unanswered: bool| {
         let target = AdminTarget::Node(node(3));
         log.state
             .facts
-            .shortages(&target, &order, Timestamp(50), |_| is_silent)
+            .shortages(&target, &order, Timestamp(50), |_| is_unanswered)
     };
     assert_eq!(shortages(&log, false), []);
     assert_eq!(shortages(&log, true).len(), 1);

@@ -7,7 +7,10 @@
 //!   node reports --+
 //! ```
 
+mod report;
 mod survivor;
+
+pub use report::CheckReport;
 
 use super::age::HealthTimes;
 use super::batch::CHANGES_MAX;
@@ -30,8 +33,6 @@ use std::time::Duration;
 
 /// Offset between the first checks of successive servers, which spreads the load.
 const START_SPREAD: Duration = Duration::from_millis(7);
-/// Characters of the last result that a table shows. Events have the full text.
-const SHOWN_MAX: usize = 80;
 
 /// The check state of all checked servers.
 #[derive(Debug, Default)]
@@ -371,59 +372,15 @@ impl Checks {
             .collect()
     }
 
-    /// The expected end of a server's running warm-up.
-    pub fn warm_at(&self, server: ServerId) -> Option<Instant> {
-        self.watched.get(&server)?.warm_at
-    }
-
     /// When this node's verdict on a server last changed.
     pub fn changed_at(&self, server: ServerId) -> Option<Instant> {
         self.watched.get(&server)?.changed_at
-    }
-
-    /// The status and last check result, in HAProxy's format.
-    pub fn words(&self, server: ServerId) -> Option<(String, String)> {
-        let watched = self.watched.get(&server)?;
-        let last = watched.skipped.as_ref().or(watched.here.last());
-        let last = last.map(ToString::to_string);
-        let last = last.unwrap_or_else(|| "INI".to_owned());
-        let last: String = last.chars().take(SHOWN_MAX).collect();
-        Some(match &watched.node {
-            NodeVerdict::Down(why) => ("DOWN".to_owned(), why.to_string()),
-            _ if watched.warm_at.is_some() => ("DOWN (warmup)".to_owned(), last),
-            NodeVerdict::Up if !watched.scheduled => (
-                if watched.up { "UP" } else { "DOWN" }.to_owned(),
-                "reported by its node".to_owned(),
-            ),
-            _ => (watched.here.health().to_string(), last),
-        })
     }
 
     /// A server that this node cannot check, for a lack of sockets.
     pub fn starved_server(&self) -> Option<ServerId> {
         let is_skipped = |id: &ServerId| self.watched.get(id).is_some_and(|w| w.skipped.is_some());
         self.starved.iter().copied().find(is_skipped)
-    }
-
-    /// The result of the latest check, if it failed.
-    pub fn last_failure(&self, server: ServerId) -> Option<HealthReason> {
-        let watched = self.watched.get(&server)?;
-        if let NodeVerdict::Down(why) = &watched.node {
-            return Some(why.clone());
-        }
-        let last = watched.here.last().filter(|last| !last.passed())?;
-        Some(HealthReason::of(last, &watched.here.check().kind))
-    }
-
-    /// Whether the latest check failed without an answer from the application.
-    pub fn is_silent(&self, server: ServerId) -> bool {
-        let is_silent = |last: &CheckResult| !last.status.passes() && !last.is_answer();
-        self.watched
-            .get(&server)
-            .is_some_and(|watched| match &watched.node {
-                NodeVerdict::Down(why) => !why.is_answer(),
-                _ => watched.here.last().is_some_and(is_silent),
-            })
     }
 
     /// When the next check is due, at most `limit`.

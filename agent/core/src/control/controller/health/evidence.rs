@@ -133,6 +133,14 @@ impl Evidence {
         }
     }
 
+    pub fn failing(&self) -> BTreeSet<ServerId> {
+        let failed = self.servers.iter().filter(|(_, s)| !s.failures.is_empty());
+        let failed = failed.map(|(id, _)| *id);
+        failed
+            .filter(|id| self.serving.failing_since(*id).is_some())
+            .collect()
+    }
+
     /// Notes the checks that a new configuration has added or changed.
     fn note_edits(&mut self, before: &Facts, after: &Facts) {
         for place in placement::all(after) {

@@ -122,9 +122,9 @@ fn active_passive_server_on_a_failed_node_is_down_within_a_second() {
 #[test]
 fn a_former_leader_does_not_report_the_checks_of_its_term() {
     let mut node = holding(Some(readme_check()));
-    assert!(node.c.check_status(SERVER).is_some());
+    assert!(node.c.check_report(SERVER).is_some());
     node.feed(Event::Raft(Node::news(RaftRole::Follower, 6, 6)));
-    assert_eq!(node.c.check_status(SERVER), None);
+    assert_eq!(node.c.check_report(SERVER), None);
     assert_eq!(node.c.check_snapshot(SERVER).health, None);
     node.applied(Command::Health(vec![HealthChange {
         server: SERVER,
@@ -132,7 +132,7 @@ fn a_former_leader_does_not_report_the_checks_of_its_term() {
         warms: true,
         why: "L4OK".into(),
     }]));
-    assert_eq!(node.c.check_status(SERVER).unwrap().0, "DOWN (warmup)");
+    assert_eq!(node.c.check_report(SERVER).unwrap().status, "DOWN (warmup)");
 }
 
 #[test]

@@ -275,7 +275,7 @@ fn recovered_server_stays_down_during_warmup() {
     assert_eq!(hear(9, CheckResult::refused()).0, fails, "and again not");
     assert_eq!(hear(20, CheckResult::connected()).0, None);
     assert_eq!(hear(22, CheckResult::connected()).0, warms);
-    assert_eq!(checks.words(id).unwrap().0, "DOWN (warmup)");
+    assert_eq!(checks.report(id).unwrap().status, "DOWN (warmup)");
     assert!(checks.next_due(at(1000)) <= at(32));
     let mut actions = Vec::new();
     checks.start_due(at(32), &facts, &mut actions);
@@ -390,7 +390,7 @@ fn new_owner_continues_the_warmup() {
     let mut second = Checks::taking_over(&facts, &learned, at(116));
     let checked = second.on_checked(at(117), id, CheckResult::connected(), &facts);
     assert_eq!(checked, None, "not yet");
-    assert_eq!(second.words(id).unwrap().0, "DOWN (warmup)");
+    assert_eq!(second.report(id).unwrap().status, "DOWN (warmup)");
     let checked = second.on_checked(at(126), id, CheckResult::connected(), &facts);
     assert!(checked.expect("two minutes are over").up);
 

@@ -1,0 +1,111 @@
+//! Answers whether a server can take a client. Routing, the guards and every display use this answer.
+
+use crate::base::id::ServerId;
+use crate::model::{AdminState, StickyPolicy};
+use crate::routing::view::{ClientKind, Routes, ServerView};
+use crate::state::overlay::Liveness;
+use std::collections::BTreeMap;
+
+/// Which clients a server can take, and why no others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Usability {
+    /// Nothing is known against it.
+    Serving,
+    /// It may have restarted unreported, so new clients prefer other servers.
+    MayBeCold,
+    /// Its node is unreachable and no probe has a result, so new clients prefer other servers.
+    Suspect,
+    /// Its latest check or connect has failed. As in HAProxy, clients try it until the verdict.
+    Failing,
+    /// It answers no probe, and is only a last resort.
+    Silent,
+    /// It is drained or has the weight 0, and takes only its sticky clients.
+    StickyOnly,
+    /// It passes its checks, and gets clients after its warm-up.
+    Warming,
+    Down,
+    /// It is in maintenance, or its drain moves its sticky clients.
+    TakenOut,
+}
+
+impl Usability {
+    /// The words of the API.
+    const WORDS: [(Self, &str); 9] = [
+        (Self::Serving, "serving"),
+        (Self::MayBeCold, "may-be-cold"),
+        (Self::Suspect, "suspect"),
+        (Self::Failing, "failing"),
+        (Self::Silent, "silent"),
+        (Self::StickyOnly, "sticky-only"),
+        (Self::Warming, "warming"),
+        (Self::Down, "down"),
+        (Self::TakenOut, "taken-out"),
+    ];
+
+    /// Whether it would serve a new client. Missing evidence does not count against it.
+    pub const fn works(self) -> bool {
+        matches!(self, Self::Serving | Self::MayBeCold | Self::Suspect)
+    }
+
+    /// Whether it is up by its checks, although its clients fail.
+    pub const fn fails(self) -> bool {
+        matches!(self, Self::Failing | Self::Silent)
+    }
+
+    pub fn word(self) -> &'static str {
+        let found = Self::WORDS.iter().find(|(known, _)| *known == self);
+        found.map_or("", |(_, word)| word)
+    }
+
+    pub fn from_word(word: &str) -> Option<Usability> {
+        Some(Self::WORDS.iter().find(|(_, known)| *known == word)?.0)
+    }
+}
+
+impl ServerView {
+    pub fn usability(&self) -> Usability {
+        match self.admin {
+            AdminState::Maintenance => Usability::TakenOut,
+            _ if !self.up && self.warms => Usability::Warming,
+            _ if !self.up || self.address.is_none() => Usability::Down,
+            AdminState::Drain if self.sticky == StickyPolicy::Move => Usability::TakenOut,
+            AdminState::Drain if self.cut.is_some() => Usability::TakenOut,
+            AdminState::Drain => Usability::StickyOnly,
+            AdminState::Ready if self.share == 0 => Usability::StickyOnly,
+            AdminState::Ready => match self.liveness {
+                Liveness::Silent | Liveness::Overdue => Usability::Silent,
+                _ if self.failing => Usability::Failing,
+                Liveness::Suspect => Usability::Suspect,
+                Liveness::MayBeCold => Usability::MayBeCold,
+                Liveness::Heard => Usability::Serving,
+            },
+        }
+    }
+
+    /// Whether a session of such a client may try the server, if only as a last resort.
+    pub fn accepts(&self, who: ClientKind) -> bool {
+        let is_admitted = match self.usability() {
+            Usability::StickyOnly => who == ClientKind::Bound,
+            other => other.works() || other.fails(),
+        };
+        // A usable spare gets no client while the servers that it stands in for are usable too.
+        let is_in_reserve = self.substitute.is_some_and(|link| !link.now)
+            || (self.reclaimed && who == ClientKind::Bound);
+        is_admitted && !is_in_reserve && self.cut.is_none()
+    }
+
+    pub fn is_suspect(&self) -> bool {
+        self.liveness >= Liveness::Suspect
+    }
+
+    pub fn is_silent(&self) -> bool {
+        self.liveness >= Liveness::Silent
+    }
+}
+
+impl Routes {
+    pub fn usabilities(&self) -> BTreeMap<ServerId, Usability> {
+        let servers = self.backends.iter().flat_map(|b| &b.servers);
+        servers.map(|s| (s.id, s.usability())).collect()
+    }
+}
