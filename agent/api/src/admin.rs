@@ -10,13 +10,14 @@ pub(crate) mod sticky;
 use crate::actions::hooks::resume_hook;
 use crate::actions::{incident_command, manual_run_command};
 use crate::context::{Context, Destination};
-use crate::error::RequestError;
+use crate::error::{RequestError, rejection_error};
 use crate::trust::message_reply;
 use crate::validate::{fits, optional, reason_fits, target};
 use ha_core::base::id::ServerId;
 use ha_core::base::time::Timestamp;
 use ha_core::control::controller::Controller;
 use ha_core::model::{AdminState, StickyPolicy};
+use ha_core::routing::guard;
 use ha_core::state::command::{AdminChange, AdminTarget, Command, HealthOverride, Outcome};
 use ha_core::state::stored_text::reword;
 use ha_core::state::{
@@ -77,11 +78,12 @@ pub(crate) async fn set_state(
     // A 0.1 client sends neither field, and has no `yes` to confirm with.
     let can_confirm = r.asked.is_some() || r.expect_order.is_some();
     let takes_out = order.state != AdminState::Ready;
-    if to == Destination::RaftLog && takes_out && can_confirm && !r.force && !r.yes {
+    if to == Destination::RaftLog && takes_out && !r.force {
+        let known = guard_last_server(cx, &facts, &target).await?;
         let checks = cx.ask_per_server(Controller::check_report).await;
         let is_unanswered = |id: ServerId| checks.get(&id).is_some_and(|c| c.is_unanswered);
-        let short = facts.shortages(&target, &order, began, is_unanswered);
-        if !short.is_empty() {
+        let short = known.shortages(&target, &order, began, is_unanswered);
+        if can_confirm && !r.yes && !short.is_empty() {
             let short: Vec<String> = short.iter().map(ToString::to_string).collect();
             return Err(RequestError::confirm(short.join("; ")));
         }
@@ -100,6 +102,16 @@ pub(crate) async fn set_state(
         (reply.in_memory, reply.began_ms, reply.order) = (true, began.0, facts.order_of(&target));
     }
     Ok(reply)
+}
+
+/// See [`guard::admit`].
+async fn guard_last_server(
+    cx: &Context,
+    facts: &Facts,
+    target: &AdminTarget,
+) -> Result<Facts, RequestError> {
+    let overlay = cx.driver.ask(Controller::overlay).await.unwrap_or_default();
+    guard::admit(facts, &overlay, target).map_err(|refusal| rejection_error(&refusal))
 }
 
 /// The drain of a machine must not end the maintenance of some of its servers.
@@ -312,6 +324,9 @@ async fn adjust_servers(
     let command = match r.what {
         Some(What::Override(o)) => {
             reason_fits(&o.reason)?;
+            if to == Destination::RaftLog && !o.up && !r.force {
+                guard_last_server(cx, &facts, &AdminTarget::Servers(servers.clone())).await?;
+            }
             let until = Duration::from_millis(o.ends_after_ms);
             let order = HealthOverride {
                 up: o.up,

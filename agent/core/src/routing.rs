@@ -9,6 +9,7 @@ pub mod direct;
 pub mod dispatch;
 pub mod endpoints;
 pub mod gate;
+pub mod guard;
 pub mod jobs;
 pub mod journal;
 pub mod listeners;

@@ -94,6 +94,20 @@ impl Facts {
         found.collect()
     }
 
+    /// Applies the last-server guard without a change.
+    ///
+    /// # Errors
+    /// A backend would have no usable server without `target`.
+    pub fn check_last_server(&self, target: &AdminTarget) -> Result<(), Rejection> {
+        let mut without = self.clone();
+        let out = AdminRecord {
+            state: AdminState::Maintenance,
+            ..AdminRecord::default()
+        };
+        without.put_admin(target, out);
+        without.check_still_served(self.backends_served())
+    }
+
     /// Whether a user has put the server or its node into maintenance.
     pub fn in_maintenance(&self, server: ServerId) -> bool {
         let node = placement::of(self, server).and_then(|p| p.node_id());

@@ -25,7 +25,7 @@ impl Facts {
     }
 
     /// Sets a health override, or clears it if `order` is `None`.
-    pub(super) fn override_health(
+    pub(crate) fn override_health(
         &mut self,
         servers: &[ServerId],
         order: Option<&HealthOverride>,

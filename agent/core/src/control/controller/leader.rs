@@ -45,8 +45,9 @@ impl Controller {
             ) {
                 self.start_handover(now, Some(to), HandoverReason::Drained, actions);
             }
-            self.planned
-                .reconcile(now, wall, &self.inputs.facts, actions);
+            let mut planned = std::mem::take(&mut self.planned);
+            planned.reconcile(now, wall, &self.inputs.facts, || self.overlay(), actions);
+            self.planned = planned;
             self.health
                 .reconcile_timers(&self.inputs, now, wall, actions);
             self.reconcile_versions(now, actions);

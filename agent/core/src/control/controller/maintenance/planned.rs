@@ -3,8 +3,10 @@
 use crate::base::time::{Instant, Timestamp};
 use crate::control::controller::Action;
 use crate::control::controller::proposal::Proposal;
+use crate::routing::guard;
 use crate::state::Facts;
 use crate::state::command::Command;
+use crate::state::overlay::Overlay;
 use std::collections::BTreeMap;
 
 /// The time of the last proposed step of each plan. A refused step is repeated too.
@@ -18,6 +20,7 @@ impl PlanScheduler {
         now: Instant,
         wall: Timestamp,
         facts: &Facts,
+        overlay: impl Fn() -> Overlay,
         actions: &mut Vec<Action>,
     ) {
         if facts.planned.is_empty() {
@@ -26,12 +29,12 @@ impl PlanScheduler {
         self.0
             .retain(|number, _| facts.planned.iter().any(|p| p.number == *number));
         for plan in facts.planned.iter().filter(|p| p.is_due(wall)) {
-            if self
-                .0
-                .entry(plan.number)
-                .or_default()
-                .attempt(now, plan.next())
-            {
+            let proposal = self.0.entry(plan.number).or_default();
+            if !proposal.attempt(now, plan.next()) {
+                continue;
+            }
+            let has_ended = wall >= plan.order.until;
+            if has_ended || guard::admit(facts, &overlay(), &plan.order.target).is_ok() {
                 let number = plan.number;
                 actions.push(Action::Propose(Command::PlanDue { number }));
             }
@@ -107,7 +110,8 @@ mod tests {
                 let boot = Instant::from(Duration::from_secs(60 * minute + minute / 60 * 7));
                 let mut actions = Vec::new();
                 let facts = self.state.facts.clone();
-                self.planned.reconcile(boot, wall, &facts, &mut actions);
+                self.planned
+                    .reconcile(boot, wall, &facts, Overlay::default, &mut actions);
                 for action in actions {
                     let Action::Propose(command) = action else {
                         panic!("{action:?}")
