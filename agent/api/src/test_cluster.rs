@@ -285,6 +285,13 @@ impl TestCluster {
         }
     }
 
+    /// Makes the checks of a node's servers fail from every other machine, as its firewall can.
+    pub fn block_servers(&self, number: u8) {
+        for (other, machine) in &self.machines {
+            machine.set_failing(self.machines[&number].member.address, *other != number);
+        }
+    }
+
     /// The nodes whose machines answer for the VIP.
     pub fn owners(&self) -> Vec<u8> {
         let owners = self.machines.iter().filter(|(_, m)| m.answers_for_vip());

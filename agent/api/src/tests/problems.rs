@@ -354,3 +354,15 @@ async fn a_problem_keeps_its_start_under_a_new_leader() {
     assert_ne!(before.since_ms, 0);
     assert_eq!(after.since_ms, before.since_ms);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_service_behind_a_firewall_is_not_reported_as_stopped() {
+    let cluster = TestCluster::start(3, SITE).await;
+    cluster.block_servers(2);
+    let problem = only_problem(&cluster).await;
+    assert_eq!(
+        problem.what,
+        "app on node-2 is running, but the VIP owner cannot connect."
+    );
+    assert!(problem.next_step.starts_with("Check the firewall"));
+}

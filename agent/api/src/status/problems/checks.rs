@@ -10,6 +10,8 @@ use std::collections::BTreeSet;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Failure {
     Unanswered,
+    /// The program answers only on its own machine.
+    Blocked,
     HttpStatus(u16),
     Other,
 }
@@ -58,6 +60,9 @@ impl<'a> Grouping<'a> {
             .and_then(|n| n.parse().ok())
         {
             Some(status) => Failure::HttpStatus(status),
+            None if reason.is_connect_failure() && checks.is_some_and(|c| c.is_blocked) => {
+                Failure::Blocked
+            }
             None if reason.is_connect_failure() => Failure::Unanswered,
             None => Failure::Other,
         };
@@ -104,6 +109,9 @@ impl<'a> Grouping<'a> {
         let (names, machines) = (listed(names), listed(machines));
         let what = match failure {
             Failure::Unanswered => format!("{names} on {machines} {is} not answering."),
+            Failure::Blocked => {
+                format!("{names} on {machines} {is} running, but the VIP owner cannot connect.")
+            }
             Failure::HttpStatus(status) => format!(
                 "{names} on {machines} {is} answering the health check with HTTP status {status}."
             ),
@@ -115,6 +123,9 @@ impl<'a> Grouping<'a> {
             .filter_map(|s| self.place(s))
             .any(|p| p.backend.expected_up > 0);
         let next_step = match failure {
+            Failure::Blocked => {
+                format!("Check the firewall and the network profile on {machines}.")
+            }
             _ if has_passive => format!(
                 "Check the application on {machines}, and its role as an active or passive server."
             ),

@@ -206,6 +206,7 @@ impl Checks {
         if !result.passed() && !watched.here.health().is_fully_down() {
             note_failure(&mut self.counts, server);
         }
+        watched.checked_at = now.since_boot().saturating_sub(result.took).into();
         watched.here.on_checked(now, result);
         self.follows_checks = true;
         watched.checked_from = self.me;
@@ -304,6 +305,9 @@ impl Checks {
                     ..why.clone()
                 }),
             };
+            let passes = watched.node == NodeVerdict::Up && !report.failing.contains(&place.id);
+            watched.passes_locally_since =
+                passes.then(|| watched.passes_locally_since.unwrap_or(now));
             if !watched.scheduled {
                 // The node is reporting again, so results from while it was unreachable no longer
                 // apply.
@@ -326,6 +330,7 @@ impl Checks {
         for (id, watched) in self.watched.iter_mut().filter(|(_, w)| there(w)) {
             // A silent machine may be rebooting, and cannot report the end of a warm-up.
             watched.warmth = None;
+            watched.passes_locally_since = None;
             if watched.scheduled {
                 watched.node = NodeVerdict::Nothing;
                 changes.extend(watched.evaluate(now, *id, facts));
@@ -469,6 +474,10 @@ struct CheckedServer {
     /// Why this node could not run the latest check.
     skipped: Option<CheckResult>,
     node: NodeVerdict,
+    /// Since when the server's own agent has reported no failed check.
+    passes_locally_since: Option<Instant>,
+    /// When this node began its latest check.
+    checked_at: Instant,
     /// The server's node. If the server moves, all earlier results are discarded.
     on: Option<NodeId>,
     /// The last verdict. With `warms`, the server is down only because it is warming up.
@@ -674,6 +683,8 @@ fn checked_server(
         here: CheckRun::new(check, passes_here, init, first, seed),
         scheduled,
         skipped: None,
+        passes_locally_since: None,
+        checked_at: Instant::ZERO,
         on: place.node_id(),
         node: match passes {
             // A server that only its node checks keeps its state until that node reports.

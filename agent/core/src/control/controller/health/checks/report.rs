@@ -17,6 +17,8 @@ pub struct CheckReport {
     pub failure: Option<HealthReason>,
     /// That check got no answer from the application.
     pub is_unanswered: bool,
+    /// It failed from here, although it passes on the server's own machine.
+    pub is_blocked: bool,
     /// The server is down, and has passed some of the checks that it needs.
     pub is_recovering: bool,
     /// The expected end of its running warm-up.
@@ -44,6 +46,10 @@ impl Checks {
         if let Some(last) = watched.here.last().filter(|last| !last.passed()) {
             report.failure = Some(HealthReason::of(last, &watched.here.check().kind));
             report.is_unanswered = !last.is_answer();
+            // An older failure may only predate the start of the service.
+            let passed_since = watched.passes_locally_since;
+            report.is_blocked = watched.on != self.me
+                && passed_since.is_some_and(|since| since < watched.checked_at);
         }
         report.warm_at = watched.warm_at;
         if report.warm_at.is_some() {
