@@ -74,27 +74,34 @@ pub fn of_virtual_ips(status: &StatusReply) -> Label {
 }
 
 pub fn of_service(status: &StatusReply, frontend: &FrontendStatus) -> Label {
-    let backends = backends(status, frontend);
-    let refuses = status.conditions.iter().any(|c| {
-        c.kind == "backend-down" && c.severity == "crit" && backends == [c.subject.as_str()]
-    });
-    let group = status.groups.iter().find(|g| g.name == frontend.backend);
-    let refuses = refuses || group.is_some_and(|g| g.members.iter().all(|m| m.status == "DOWN"));
-    let dead_ports = status
-        .conditions
-        .iter()
-        .filter(|c| c.kind == ConditionKind::PortDown.word());
-    let has_dead_port = dead_ports
-        .filter_map(|c| port_of_subject(&c.subject))
-        .any(|(name, _)| name == frontend.name);
-    match frontend.status.as_str() {
+    match (frontend.status.as_str(), availability(status, frontend)) {
         _ if status.is_stale() => UNKNOWN,
-        "STOP" | "NO SERVER" => Label(Tone::Bad, "Down"),
-        _ if refuses => Label(Tone::Bad, "Refuses new clients"),
-        _ if has_dead_port => Label(Tone::Bad, "A port is down"),
-        "FULL" => Label(Tone::Warning, "At its connection limit"),
+        ("STOP" | "NO SERVER", _) | (_, "vip-down") => Label(Tone::Bad, "Down"),
+        (_, "no-server") => Label(Tone::Bad, "Refuses new clients"),
+        (_, "port-down") => Label(Tone::Bad, "A port is down"),
+        (_, "vip-unreachable") => Label(Tone::Bad, "Unreachable"),
+        ("FULL", _) => Label(Tone::Warning, "At its connection limit"),
         _ => of_virtual_ips(status),
     }
+}
+
+/// The leader's answer. A leader before 0.7 gives none, so its conditions stand in.
+fn availability<'a>(status: &StatusReply, frontend: &'a FrontendStatus) -> &'a str {
+    if !frontend.availability.is_empty() {
+        return &frontend.availability;
+    }
+    let backends = backends(status, frontend);
+    for c in status.conditions.iter().filter(|c| c.severity == "crit") {
+        let port = port_of_subject(&c.subject).filter(|(name, _)| *name == frontend.name);
+        if c.kind == ConditionKind::BackendDown.word() && backends == [c.subject.as_str()] {
+            return "no-server";
+        } else if c.kind == ConditionKind::PortDown.word() && port.is_some() {
+            return "port-down";
+        }
+    }
+    let group = status.groups.iter().find(|g| g.name == frontend.backend);
+    let is_down = group.is_some_and(|g| g.members.iter().all(|m| m.status == "DOWN"));
+    if is_down { "no-server" } else { "available" }
 }
 
 pub fn of_node(status: &StatusReply, node: &NodeStatus) -> Label {

@@ -177,9 +177,13 @@ impl StatusService {
             holder: name(owner.map(|h| h.node)),
         };
         let routes = NamedRoutes::of(&snapshot.routes);
+        let is_owner = owner.is_some_and(|owner| owner.node == snapshot.me);
         let frontend = |f: &Frontend| {
             let heaviest = heaviest.get(&f.name);
+            let view = routes.frontend(&f.name).filter(|_| is_owner);
+            let state = view.map(|view| snapshot.serving.of_service(facts, &snapshot.routes, view));
             pb::FrontendStatus {
+                availability: state.map_or("", |state| state.word()).to_owned(),
                 heaviest: heaviest.map_or_else(String::new, |(client, _)| client.to_string()),
                 heaviest_sessions: heaviest.map_or(0, |(_, sessions)| *sessions),
                 ..frontend_status(f, (facts, &routes), (&counters, &direct), owner.is_some())
@@ -466,6 +470,7 @@ pub(crate) fn frontend_status(
         denied: count.denied.connections,
         last_denied: last(count.denied),
         // Filled in by `status`.
+        availability: String::new(),
         heaviest: String::new(),
         heaviest_sessions: 0,
     }

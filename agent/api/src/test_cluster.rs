@@ -27,6 +27,7 @@ use ha_core::base::version::{CURRENT, RecordVersion};
 use ha_core::control::controller::ControllerSettings;
 use ha_core::model::check::CheckKind;
 use ha_core::model::{Member, Role, StoredTimers};
+use ha_core::routing::view::View;
 use ha_core::state::command::Command;
 use ha_core::state::trust::Access;
 use ha_node::consensus::{ConsensusSettings, SNAPSHOT_EVERY};
@@ -63,6 +64,7 @@ struct Agent {
     api: Arc<Api>,
     node: ha_node::Node<TokioRuntime>,
     clients: InProcessApi,
+    view: tokio::sync::watch::Receiver<Arc<View>>,
 }
 
 impl TestCluster {
@@ -160,6 +162,7 @@ impl TestCluster {
         let machine = self.machines[&number].clone();
         let (env, settings) = (machine.environment(), self.settings(&machine));
         let parts = NodeParts::new(|| PausedClock.now());
+        let view = parts.view();
         let node = ha_node::Node::start(parts, env.clone(), settings, machine.clone());
         let node = node.await.unwrap();
         let cx = Context {
@@ -181,7 +184,15 @@ impl TestCluster {
         let control = ControlService::server(api.clone(), Default::default());
         let clients = InProcessApi::new(Guard(api.cx.clone()), control.clone());
         self.network.attach(api.cx.clone(), control);
-        self.agents.insert(number, Agent { node, clients, api });
+        self.agents.insert(
+            number,
+            Agent {
+                node,
+                clients,
+                api,
+                view,
+            },
+        );
     }
 
     fn settings(&self, machine: &Arc<Machine>) -> NodeSettings {
@@ -318,6 +329,11 @@ impl TestCluster {
 
     pub fn driver(&self, number: u8) -> &ha_node::driver::DriverHandle {
         &self.agents[&number].node.driver
+    }
+
+    /// What the node's proxy would read.
+    pub fn view(&self, number: u8) -> Arc<View> {
+        self.agents[&number].view.borrow().clone()
     }
 
     pub fn consensus(&self, number: u8) -> &Consensus {

@@ -16,6 +16,7 @@ mod sign_in;
 mod survivor;
 mod timing;
 mod typed_values;
+mod usability;
 
 use crate::node_checks::ConfigChecker;
 use crate::test_cluster::TestCluster;

@@ -1,8 +1,8 @@
 //! Decides whether a service is unavailable, since when, and why.
 //!
 //! ```text
-//!   connects, checks, listeners --> Controller --Serving--> outage history, from the first failure
-//!                                                     `---> conditions, after CRITICAL_AFTER
+//!   Controller --Serving--> Availability --+--> badges and the outage history, from the first failure
+//!                                          `--> conditions, after CRITICAL_AFTER
 //! ```
 //!
 //! A service is unavailable while its clients fail, or would fail, on every server that they could
@@ -15,6 +15,7 @@ use crate::routing::view::{BackendView, ClientKind, FrontendView, Routes, Server
 use crate::state::Facts;
 use crate::state::direct::direct_problem;
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,23 +33,45 @@ pub struct Serving {
     pub(super) servers: Arc<BTreeMap<ServerId, ServerRecord>>,
     /// Since when this node has answered for the virtual IPs although their check fails.
     pub(super) application_fails_since: Option<Instant>,
+    /// This node has a fault that keeps it from serving any VIP, and no handover ends that.
+    pub(super) cannot_serve: bool,
+    /// The ports of the VIPs to which no standby can connect.
+    pub(super) unreachable: Vec<SocketAddr>,
 }
 
+/// The state of a service. The first that applies counts. Each time says when the last server
+/// stopped serving.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Outage {
-    /// When the last server stopped serving.
-    pub since: Instant,
-    pub cause: OutageCause,
+pub enum Availability {
+    /// No server gets new clients, or all that do fail.
+    NoServer(Instant),
+    /// These ports of the frontend have failed on every server.
+    PortsDown(BTreeMap<u16, Instant>),
+    VipDown,
+    VipUnreachable,
+    Available,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum OutageCause {
-    /// No server gets new clients.
-    NoServer,
-    /// Some servers get new clients, but all of them fail.
-    ServersFail,
-    /// These ports of the frontend have failed on every server since then.
-    Ports(BTreeMap<u16, Instant>),
+impl Availability {
+    /// The word of the API.
+    pub const fn word(&self) -> &'static str {
+        match self {
+            Self::NoServer(_) => "no-server",
+            Self::PortsDown(_) => "port-down",
+            Self::VipDown => "vip-down",
+            Self::VipUnreachable => "vip-unreachable",
+            Self::Available => "available",
+        }
+    }
+
+    /// The start of an outage that the servers cause.
+    pub fn since(&self) -> Option<Instant> {
+        match self {
+            Self::NoServer(since) => Some(*since),
+            Self::PortsDown(ports) => ports.values().copied().min(),
+            _ => None,
+        }
+    }
 }
 
 impl Serving {
@@ -58,47 +81,67 @@ impl Serving {
             .filter(|since| self.now >= *since + CRITICAL_AFTER)
     }
 
-    /// The current outage of a service, as far as its servers cause it.
-    pub fn outage(
+    pub fn of_service(
         &self,
         facts: &Facts,
         routes: &Routes,
         frontend: &FrontendView,
-    ) -> Option<Outage> {
-        let is_usable = |backend, server: &ServerView| {
-            gets_clients(backend, server)
-                && (!frontend.spec.is_direct() || direct_problem(facts, server.id).is_none())
-        };
-        let all_fail_since = |port: Option<u16>| {
-            let mut latest = None;
-            for (backend, server) in servers_behind(routes, frontend) {
-                let port = port.map(|port| server.port.unwrap_or(port));
-                let record = self.servers.get(&server.id);
-                let stopped_at = record.and_then(|record| record.stopped_at(port));
-                let fails = record.is_some_and(|r| r.gets_clients) && stopped_at.is_some();
-                if is_usable(backend, server) && !fails {
-                    return None;
-                }
-                // An unusable server counts too, because it may have been the last to serve.
-                latest = latest.max(stopped_at.or(Some(self.now)));
-            }
-            latest.or(Some(self.configured_at))
-        };
-        if let Some(since) = all_fail_since(None) {
-            let cause = if servers_behind(routes, frontend).any(|(b, s)| is_usable(b, s)) {
-                OutageCause::ServersFail
-            } else {
-                OutageCause::NoServer
-            };
-            return Some(Outage { since, cause });
+    ) -> Availability {
+        if let Some(since) = self.unserved_since(facts, routes, frontend, None) {
+            return Availability::NoServer(since);
         }
-        let ports = frontend.spec.listeners.iter().filter_map(single_tcp_port);
-        let failed =
-            BTreeMap::from_iter(ports.filter_map(|port| Some((port, all_fail_since(Some(port))?))));
-        Some(Outage {
-            since: *failed.values().min()?,
-            cause: OutageCause::Ports(failed),
+        let listeners = &frontend.spec.listeners;
+        let mut failed = BTreeMap::new();
+        for port in listeners.iter().filter_map(single_tcp_port) {
+            if let Some(since) = self.unserved_since(facts, routes, frontend, Some(port)) {
+                failed.insert(port, since);
+            }
+        }
+        if !failed.is_empty() {
+            return Availability::PortsDown(failed);
+        }
+        self.of_vip(|at| {
+            frontend.addresses.contains(&at.ip())
+                && listeners
+                    .iter()
+                    .any(|l| l.contains(Protocol::Tcp, at.port()))
         })
+    }
+
+    /// The state of a service that `uses` some ports of the VIPs, apart from its servers.
+    pub(super) fn of_vip(&self, uses: impl Fn(&SocketAddr) -> bool) -> Availability {
+        if self.cannot_serve {
+            Availability::VipDown
+        } else if self.unreachable.iter().any(uses) {
+            Availability::VipUnreachable
+        } else {
+            Availability::Available
+        }
+    }
+
+    /// Since when no server has served the frontend, or one `port` of it.
+    fn unserved_since(
+        &self,
+        facts: &Facts,
+        routes: &Routes,
+        frontend: &FrontendView,
+        port: Option<u16>,
+    ) -> Option<Instant> {
+        let mut latest = None;
+        for (backend, server) in servers_behind(routes, frontend) {
+            let port = port.map(|port| server.port.unwrap_or(port));
+            let record = self.servers.get(&server.id);
+            let stopped_at = record.and_then(|record| record.stopped_at(port));
+            let fails = record.is_some_and(|r| r.gets_clients) && stopped_at.is_some();
+            let is_cut_off =
+                frontend.spec.is_direct() && direct_problem(facts, server.id).is_some();
+            if gets_clients(backend, server) && !is_cut_off && !fails {
+                return None;
+            }
+            // An unusable server counts too, because it may have been the last to serve.
+            latest = latest.max(stopped_at.or(Some(self.now)));
+        }
+        latest.or(Some(self.configured_at))
     }
 
     /// The time without a server that preceded a service's present servers. It is empty if they

@@ -19,13 +19,17 @@ impl<'a> NamedRoutes<'a> {
         }
     }
 
+    pub fn frontend(&self, name: &str) -> Option<&'a FrontendView> {
+        self.frontends.get(name).copied()
+    }
+
     pub fn backend(&self, name: &str) -> Option<&'a BackendView> {
         self.backends.get(name).copied()
     }
 
     /// The backends that a frontend uses.
     pub fn behind(&self, frontend: &str) -> impl Iterator<Item = &'a BackendView> {
-        let view = self.frontends.get(frontend).copied().into_iter();
+        let view = self.frontend(frontend).into_iter();
         view.flat_map(|view| self.routes.behind(view))
     }
 }

@@ -81,10 +81,14 @@ fn service_states(status: &StatusReply) -> Markup {
 
 fn headline(status: &StatusReply, service: Service) -> String {
     let owner = &status.holder;
+    let mut frontends = status.frontends.iter();
+    let has_failed = frontends.any(|f| of_service(status, f).0 == Tone::Bad);
     let available = match (status.frontends.len(), status.virtual_ips.len()) {
         (0, 0) => "No service is configured yet".to_owned(),
         (0, 1) => format!("The floating IP is active on {owner}"),
         (0, _) => format!("The floating IPs are active on {owner}"),
+        // A badge shows an outage some seconds before it becomes a condition.
+        _ if has_failed => "A service has just failed".to_owned(),
         _ => "All services are available".to_owned(),
     };
     match service {
@@ -110,7 +114,7 @@ fn headline(status: &StatusReply, service: Service) -> String {
         Service::Degraded if status.frontends.iter().any(|f| f.is_full()) => {
             "Some clients must wait: a service is at its connection limit".to_owned()
         }
-        Service::Degraded if status.virtual_ips.is_empty() => {
+        Service::Degraded if status.virtual_ips.is_empty() || has_failed => {
             format!("{available}, and the cluster needs attention")
         }
         Service::Degraded => format!("{available}, but the cluster needs attention"),
@@ -127,7 +131,9 @@ fn outage(status: &StatusReply) -> String {
         _ if status.holder.is_empty() => {
             "no client is served, because no node owns the virtual IP".to_owned()
         }
-        [] if has_condition(status, "vip-unreachable") => {
+        _ if has_condition(status, "vip-unreachable")
+            && down.iter().all(|f| f.availability == "vip-unreachable") =>
+        {
             "clients cannot reach the virtual IP".to_owned()
         }
         [] => "some or all clients are not served".to_owned(),

@@ -2,7 +2,7 @@
 
 use super::{Condition, ConditionKind, Observation};
 use crate::base::time::Instant;
-use crate::control::availability::{CRITICAL_AFTER, OutageCause, subject_of_port};
+use crate::control::availability::{Availability, CRITICAL_AFTER, subject_of_port};
 use crate::control::failover_report::ClockReading;
 use crate::control::vip_probe::VipVerdict;
 use crate::model::Severity;
@@ -35,35 +35,32 @@ impl Observation<'_> {
             }
         };
         for frontend in &self.routes.frontends {
-            let Some(outage) = self.serving.outage(self.facts, self.routes, frontend) else {
-                continue;
-            };
-            if let OutageCause::Ports(ports) = outage.cause {
-                let name = &frontend.spec.name;
-                for (port, since) in ports {
-                    let text = format!(
-                        "frontend {name}: port {port} no longer accepts connections on any server: start the program that listens on it, check the servers' firewalls, or remove the port from the service"
-                    );
-                    add(
-                        ConditionKind::PortDown,
-                        &subject_of_port(name, port),
-                        since,
-                        text,
-                    );
+            match self.serving.of_service(self.facts, self.routes, frontend) {
+                Availability::PortsDown(ports) => {
+                    let name = &frontend.spec.name;
+                    for (port, since) in ports {
+                        let text = format!(
+                            "frontend {name}: port {port} no longer accepts connections on any server: start the program that listens on it, check the servers' firewalls, or remove the port from the service"
+                        );
+                        add(
+                            ConditionKind::PortDown,
+                            &subject_of_port(name, port),
+                            since,
+                            text,
+                        );
+                    }
                 }
-                continue;
-            }
-            for backend in self.routes.behind(frontend) {
-                let text = format!(
-                    "backend {}: every server that clients could use is failing: check their machines and their application",
-                    backend.name
-                );
-                add(
-                    ConditionKind::BackendDown,
-                    &backend.name,
-                    outage.since,
-                    text,
-                );
+                Availability::NoServer(since) => {
+                    for backend in self.routes.behind(frontend) {
+                        let text = format!(
+                            "backend {}: every server that clients could use is failing: check their machines and their application",
+                            backend.name
+                        );
+                        add(ConditionKind::BackendDown, &backend.name, since, text);
+                    }
+                }
+                // A fault of the VIP is one condition for all its services.
+                _ => {}
             }
         }
         found

@@ -15,6 +15,7 @@ use crate::base::time::Instant;
 use crate::control::availability::Serving;
 use crate::control::carry_over::ResetCause;
 use crate::control::survivor::{PathFaults, SegmentFault};
+use crate::control::vip_check::{ObstacleKind, VipCheckState};
 use crate::control::vip_probe::{ProbeContext, VipVerdict};
 use crate::state::Facts;
 use crate::state::overlay::Overlay;
@@ -229,7 +230,22 @@ impl Controller {
 
     /// Which servers serve their clients, whatever their verdicts.
     pub fn serving(&self, now: Instant) -> Serving {
-        self.evidence.serving(now)
+        let mut serving = self.evidence.serving(now);
+        let own = &self.inputs.own;
+        let is_impaired = matches!(
+            own.obstacle,
+            ObstacleKind::Other | ObstacleKind::Check(VipCheckState::Impaired)
+        );
+        let is_stuck = is_impaired
+            && !own.eligible
+            && !own.is_stopping
+            && !self.reachable_reports().any(|(_, r)| r.eligible);
+        // An owner without sockets may keep the VIP beside an eligible node.
+        serving.cannot_serve = is_stuck || own.lacks_sockets || own.vip_probe.outage().is_some();
+        if let VipVerdict::Unreachable(fault) = self.vip_verdict() {
+            serving.unreachable = fault.failures.iter().map(|f| f.at).collect();
+        }
+        serving
     }
 
     /// The availability by backend name.

@@ -2,17 +2,16 @@
 
 use super::planned;
 use crate::base::time::Instant;
-use crate::control::availability::Serving;
-use crate::control::controller::{Controller, ObstacleKind, RaftRole};
+use crate::control::availability::{Availability, Serving};
+use crate::control::controller::{Controller, RaftRole};
 use crate::control::failover_report::ClockReading;
-use crate::control::vip_check::VipCheckState;
 use crate::control::vip_probe::VipVerdict;
-use crate::model::{Protocol, VirtualIp};
+use crate::model::VirtualIp;
 use crate::routing::view::{FrontendView, Routes};
 use crate::state::Facts;
 use crate::state::outage_history::{Service, ServiceState};
 use crate::state::overlay::Overlay;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,9 +50,7 @@ pub struct Sample {
     pub(super) failover_timeout: Duration,
     pub(super) overlay: Overlay,
     serving: Serving,
-    unreachable: Vec<SocketAddr>,
     awaited_routes: Vec<IpAddr>,
-    cannot_serve: bool,
     lacks_sockets: bool,
     /// The probes of the VIP fail only because no application listens.
     has_closed_port: bool,
@@ -72,20 +69,8 @@ pub(super) struct ServiceSample {
 impl Sample {
     pub fn of(c: &Controller, now: ClockReading) -> Sample {
         let (own, tenure) = (c.report_of(c.me()), tenure(c, now.boot));
-        let obstacle = own
-            .filter(|r| !r.eligible && !r.is_stopping)
-            .map(|r| r.obstacle);
-        let has_no_successor = matches!(
-            obstacle,
-            Some(ObstacleKind::Other | ObstacleKind::Check(VipCheckState::Impaired))
-        ) && !c.reachable_reports().any(|(_, r)| r.eligible);
-        // An owner without sockets may keep the VIP beside an eligible node.
-        let lacks_sockets = own.is_some_and(|r| r.lacks_sockets);
-        let is_stuck = has_no_successor || lacks_sockets;
-        let fault = match c.vip_verdict() {
-            VipVerdict::Unreachable(fault) => Some(fault),
-            _ => None,
-        };
+        let mut serving = c.serving(now.boot);
+        serving.cannot_serve |= tenure == Some(Tenure::Vacant);
         Sample {
             now,
             facts: c.facts().clone(),
@@ -103,20 +88,13 @@ impl Sample {
             handover_at: c.last_handover(now.boot).map(|(at, _)| at),
             failover_timeout: c.failover_timeout(),
             overlay: c.overlay(),
-            serving: c.serving(now.boot),
-            unreachable: fault
-                .iter()
-                .flat_map(|fault| &fault.failures)
-                .map(|f| f.at)
-                .collect(),
+            serving,
             awaited_routes: c.awaited_routes(),
-            cannot_serve: is_stuck
-                || tenure == Some(Tenure::Vacant)
-                || own.is_some_and(|r| r.vip_probe.outage().is_some()),
-            lacks_sockets,
-            has_closed_port: fault
-                .as_ref()
-                .is_some_and(|fault| fault.closed_port(&c.facts().config).is_some()),
+            lacks_sockets: own.is_some_and(|r| r.lacks_sockets),
+            has_closed_port: match c.vip_verdict() {
+                VipVerdict::Unreachable(fault) => fault.closed_port(&c.facts().config).is_some(),
+                _ => false,
+            },
         }
     }
 
@@ -129,10 +107,18 @@ impl Sample {
             .into_iter()
             .filter_map(|service| {
                 let vip = self.floating_ip(&service)?;
-                let is_unreachable = self.unreachable.iter().any(|at| at.ip() == vip.address);
+                let is_unreachable = self
+                    .serving
+                    .unreachable
+                    .iter()
+                    .any(|at| at.ip() == vip.address);
                 let fails_check = is_application_failing && self.has_check(&service);
                 let is_refused = is_unreachable && self.has_closed_port;
-                let state = self.state(fails_check || is_refused, is_unreachable);
+                let state = if fails_check || is_refused {
+                    ServiceState::NoServer
+                } else {
+                    recorded(&self.serving.of_vip(|at| at.ip() == vip.address))
+                };
                 let seen = ServiceSample {
                     service,
                     state,
@@ -155,6 +141,7 @@ impl Sample {
             return seen;
         };
         let is_overdue = self
+            .serving
             .unreachable
             .iter()
             .any(|at| self.awaited_routes.contains(&at.ip()));
@@ -177,7 +164,7 @@ impl Sample {
 
     fn frontend(&self, routes: &Routes, frontend: &FrontendView) -> ServiceSample {
         let spec = &frontend.spec;
-        let outage = self.serving.outage(&self.facts, routes, frontend);
+        let availability = self.serving.of_service(&self.facts, routes, frontend);
         let last_gap = self.serving.last_gap(routes, frontend);
         // Another owner, or a server that has been removed, may have served until then.
         let earliest = match self.tenure {
@@ -186,38 +173,16 @@ impl Sample {
             }
             _ => self.now.boot,
         };
-        let is_unreachable = self.unreachable.iter().any(|at| {
-            frontend.addresses.contains(&at.ip())
-                && spec
-                    .listeners
-                    .iter()
-                    .any(|l| l.contains(Protocol::Tcp, at.port()))
-        });
         let shortage_since = self
             .lacks_sockets
             .then(|| super::earlier(self.now.boot, SHORTAGE_REPORTED_AFTER));
-        let fails_since = outage
-            .as_ref()
-            .map(|outage| outage.since)
-            .or(shortage_since);
+        let fails_since = availability.since().or(shortage_since);
         ServiceSample {
             service: Service::new(&spec.name, false),
             state: planned::out_of_service(&self.facts, routes, frontend)
-                .unwrap_or_else(|| self.state(outage.is_some(), is_unreachable)),
+                .unwrap_or_else(|| recorded(&availability)),
             fails_since: fails_since.map(|since| since.max(earliest)),
             last_gap: last_gap.map(|gap| gap.start.max(earliest)..gap.end),
-        }
-    }
-
-    const fn state(&self, has_no_server: bool, is_unreachable: bool) -> ServiceState {
-        if has_no_server {
-            ServiceState::NoServer
-        } else if self.cannot_serve {
-            ServiceState::VipDown
-        } else if is_unreachable {
-            ServiceState::VipUnreachable
-        } else {
-            ServiceState::Available
         }
     }
 
@@ -229,6 +194,15 @@ impl Sample {
     pub(super) fn has_check(&self, service: &Service) -> bool {
         self.floating_ip(service)
             .is_some_and(|vip| vip.floating.check.is_some())
+    }
+}
+
+const fn recorded(availability: &Availability) -> ServiceState {
+    match availability {
+        Availability::NoServer(_) | Availability::PortsDown(_) => ServiceState::NoServer,
+        Availability::VipDown => ServiceState::VipDown,
+        Availability::VipUnreachable => ServiceState::VipUnreachable,
+        Availability::Available => ServiceState::Available,
     }
 }
 

@@ -1,7 +1,7 @@
 //! Tests of when a service counts as unavailable without a verdict.
 
 use super::*;
-use crate::control::availability::{Outage, OutageCause};
+use crate::control::availability::Availability;
 use crate::model::check::{CheckClose, CheckKind, CheckResult, CheckStatus};
 use crate::model::{Backend, PortRange, Source};
 use crate::routing::connects::Connect;
@@ -100,10 +100,11 @@ impl Site {
         self.run(100);
     }
 
-    fn outage(&self) -> Option<Outage> {
+    fn outage(&self) -> Option<Availability> {
         let routes = self.routes();
         let serving = self.0.c.serving(self.now());
-        serving.outage(self.0.c.facts(), &routes, &routes.frontends[0])
+        let state = serving.of_service(self.0.c.facts(), &routes, &routes.frontends[0]);
+        (state != Availability::Available).then_some(state)
     }
 }
 
@@ -116,8 +117,8 @@ fn a_port_fails_from_the_loss_of_its_last_listener_until_one_returns() {
     let since = site.now();
     assert_eq!(site.run(3000), 0, "the agents report the return");
     site.check(&CheckResult::connected());
-    let cause = OutageCause::Ports([(RAW, since)].into());
-    assert_eq!(site.outage(), Some(Outage { since, cause }));
+    let outage = Availability::PortsDown([(RAW, since)].into());
+    assert_eq!(site.outage(), Some(outage));
     site.report_closed(&SERVERS[1..], RAW);
     assert_eq!(site.outage(), None);
 }
@@ -173,8 +174,8 @@ fn a_check_counts_from_its_start_and_a_connect_refutes_only_a_closed_port() {
         let since = site.now();
         site.run(5000);
         site.check(&CheckResult::of(status).after(Duration::from_secs(5)));
-        let cause = OutageCause::ServersFail;
-        assert_eq!(site.outage(), Some(Outage { since, cause }));
+        let outage = Availability::NoServer(since);
+        assert_eq!(site.outage(), Some(outage));
         site.connect(&SERVERS[..1], CHECKED, true);
         assert_eq!(site.outage().is_none(), is_refuted);
     }
@@ -188,7 +189,7 @@ fn an_outage_begins_when_the_last_working_server_leaves() {
     let left_at = site.now();
     site.0.maintain(&[3]);
     site.run(1000);
-    assert_eq!(site.outage().unwrap().since, left_at);
+    assert_eq!(site.outage().unwrap().since(), Some(left_at));
 }
 
 #[test]
@@ -214,7 +215,7 @@ fn an_outage_that_a_new_owner_finds_includes_the_time_without_an_owner() {
     site.0.wait(60_000);
     lead(&mut site.0, 7, &[1, 2, 3]);
     site.check(&CheckResult::refused());
-    assert_eq!(site.outage().unwrap().since, lost_at);
+    assert_eq!(site.outage().unwrap().since(), Some(lost_at));
 }
 
 #[test]

@@ -1,0 +1,154 @@
+//! The displays and the guards agree with the routes of the proxy, long before the checks do.
+
+use super::*;
+use crate::test_cluster::PausedClock;
+use ha_admin_client::redundancy::{Fallback, FaultTolerance};
+use ha_admin_client::states::{self, Tone};
+use ha_core::routing::balance::open_to_new_clients;
+use ha_node::environment::Clock as _;
+
+/// These checks need at least 20 s for a verdict.
+const CHECK: &str =
+    r#"check = { tcp = 9100, inter = "10s", fastinter = "10s", fall = 3, rise = 2 }"#;
+const SECOND: Duration = Duration::from_secs(1);
+const NODE_2: [u8; 4] = [10, 0, 0, 2];
+
+async fn start(settings: &str) -> TestCluster {
+    let (services, _) = SITE.split_once("check =").unwrap();
+    let servers = r#"server = [{ name = "a", node = "node-1" }, { name = "b", node = "node-2" }]"#;
+    let cluster = TestCluster::start(3, &format!("{services}{settings}\n{servers}")).await;
+    sleep(60 * SECOND).await;
+    cluster
+}
+
+async fn cut_power(cluster: &mut TestCluster) {
+    cluster.set_failing(NODE_2.into(), true);
+    cluster.kill(2).await;
+}
+
+async fn set_state(cluster: &TestCluster, target: &str, state: &str) -> bool {
+    let request = pb::SetStateRequest {
+        target: target.to_owned(),
+        state: state.to_owned(),
+        yes: true,
+        ..Default::default()
+    };
+    match cluster.admin(1).set_state(request).await {
+        Ok(_) => true,
+        Err(refusal) => {
+            assert_eq!(
+                refusal.metadata().get(ha_proto::HINT).unwrap(),
+                ha_proto::FORCE
+            );
+            false
+        }
+    }
+}
+
+/// Compares every reader with what a new client gets from server b, in each of these seconds.
+/// Returns whether b serves at the end.
+async fn assert_agreement(cluster: &TestCluster, listens: bool, seconds: u32) -> bool {
+    let mut serves = false;
+    sleep(2 * SECOND).await;
+    for second in 2..seconds {
+        let view = cluster.view(1);
+        serves = listens && open_to_new_clients(&view.routes.backends[0]).contains(&1);
+        let status = cluster.status(1).await;
+        let b = &status.servers[1];
+        let vip = pb::Endurance {
+            deaths: 1,
+            ..Default::default()
+        };
+        for (reader, counts_on_b) in [
+            ("count", states::usability(b).works()),
+            ("badge", states::of_server(&status, b).0 == Tone::Good),
+            (
+                "dialog",
+                matches!(Fallback::of(&status, "app", &[b]), Fallback::Servers(_)),
+            ),
+            ("tolerance", FaultTolerance::of(&status, &vip).nodes == 1),
+            ("guard", set_state(cluster, "app/a", "drain").await),
+        ] {
+            assert_eq!(counts_on_b, serves, "{reader} after {second} s: {b:?}");
+        }
+        assert!(set_state(cluster, "app/a", "ready").await);
+        for card in status.problems.iter().filter(|p| p.kind == "node-down") {
+            assert_eq!(
+                card.effect.contains("Devices stay on node-2"),
+                serves,
+                "{card:?}"
+            );
+        }
+        sleep(SECOND).await;
+    }
+    serves
+}
+
+#[tokio::test(start_paused = true)]
+async fn all_readers_agree_after_a_power_loss() {
+    let mut cluster = start(CHECK).await;
+    cut_power(&mut cluster).await;
+    assert!(!assert_agreement(&cluster, true, 35).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn all_readers_count_on_a_server_whose_agent_alone_has_stopped() {
+    let mut cluster = start(CHECK).await;
+    cluster.kill(2).await;
+    assert!(assert_agreement(&cluster, true, 10).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn all_readers_agree_through_a_stop_a_warm_up_and_a_drain() {
+    let cluster = start(&format!("{CHECK}\ndefault_server.warmup = \"20s\"")).await;
+    assert!(assert_agreement(&cluster, true, 4).await);
+    cluster.set_failing(NODE_2.into(), true);
+    assert!(!assert_agreement(&cluster, false, 35).await);
+    cluster.set_failing(NODE_2.into(), false);
+    assert!(!assert_agreement(&cluster, true, 18).await);
+    assert!(assert_agreement(&cluster, true, 30).await);
+    assert!(set_state(&cluster, "app/b", "drain").await);
+    assert!(!assert_agreement(&cluster, true, 4).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn neither_an_override_nor_a_window_takes_out_the_last_server_that_works() {
+    let mut cluster = start(CHECK).await;
+    cut_power(&mut cluster).await;
+    sleep(2 * SECOND).await;
+    let down = pb::AdjustRequest {
+        target: "app/a".to_owned(),
+        what: Some(pb::adjust_request::What::Override(pb::Override::default())),
+        ..Default::default()
+    };
+    cluster.admin(1).adjust(down).await.unwrap_err();
+    let window = pb::PlanRequest {
+        target: "app/a".to_owned(),
+        from_ms: PausedClock.wall().0,
+        lasts_ms: 600_000,
+        ..Default::default()
+    };
+    cluster.admin(1).plan(window).await.unwrap();
+    sleep(45 * SECOND).await;
+    let status = cluster.status(1).await;
+    assert_eq!(status.servers[0].usability, "serving");
+    assert_ne!(status.planned[0].waits, "");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_badge_of_a_service_shows_an_outage_before_the_checks_do() {
+    let mut cluster = start(CHECK).await;
+    assert!(set_state(&cluster, "app/a", "maint").await);
+    assert_eq!(
+        cluster.status(1).await.frontends[0].availability,
+        "available"
+    );
+    cut_power(&mut cluster).await;
+    sleep(2 * SECOND).await;
+    let status = cluster.status(1).await;
+    assert_eq!(status.frontends[0].status, "OPEN");
+    assert_eq!(
+        states::of_service(&status, &status.frontends[0]).0,
+        Tone::Bad
+    );
+}
