@@ -1,5 +1,6 @@
 //! Tests of when a node acquires, keeps and releases the VIP.
 mod application;
+mod candidates;
 mod carry_over;
 mod direct;
 mod failures;

@@ -7,6 +7,7 @@
 use crate::base::id::NodeId;
 use crate::base::time::Instant;
 use crate::control::controller::context::Context;
+use crate::control::controller::owner::candidate::Candidate;
 use crate::control::controller::owner::successor;
 use crate::control::controller::{FaultTolerance, NodeReport, Urgency};
 use crate::control::vip_check::{ApplicationPhase, ObstacleKind, VipCheckState};
@@ -62,9 +63,8 @@ pub fn limit_to_owners(
         cx.report_of(n)
             .is_some_and(|r| r.is_passive(&cx.facts.config, all()))
     };
-    let segments = cx.segments();
     let owners: Vec<NodeId> = members
-        .filter(|n| !segments.is_off_segment(*n) && !segments.is_isolated(*n))
+        .filter(|n| !Candidate::of(cx, *n).has_segment_fault())
         .filter(|n| (cx.is_possible_owner(*n) || is_passive(*n)) && is_live(*n))
         .collect();
     match owners[..] {

@@ -49,6 +49,9 @@ pub struct Candidate {
     admin: AdminState,
     /// The only vote would have to cross an unstable link.
     may_stall_vote: bool,
+    /// It hears no other node on the segment. The owner may be the one in the wrong VLAN, so only
+    /// an optional move refuses it.
+    is_isolated: bool,
     /// The others could not reach it when it last owned the VIP, within the hold-down.
     gave_up_vip: bool,
     is_warming: bool,
@@ -78,6 +81,7 @@ impl Candidate {
             reaches_no_host: cx.survival.awaits_segment() && cx.reaches_no_host(node),
             admin: cx.facts.admin_of(node),
             may_stall_vote: successor::vote_transfer_may_stall(cx, node),
+            is_isolated: cx.segments().is_isolated(node),
             gave_up_vip: report.is_some_and(|report| report.vip_probe.gave_up),
             is_warming: cx.is_warming(node),
             lacked_sockets: shortage::recent_owners(cx).any(|owner| owner == name),
@@ -92,7 +96,8 @@ impl Candidate {
         let is_ready = is_sound && self.admin == AdminState::Ready;
         match urgency {
             Urgency::Optional => {
-                is_ready && !(self.gave_up_vip || self.is_warming || self.lacked_sockets)
+                let has_failed = self.gave_up_vip || self.lacked_sockets;
+                is_ready && !(has_failed || self.is_warming || self.has_segment_fault())
             }
             Urgency::Planned => is_ready && self.would_keep_vip(cx),
             Urgency::Advisable => is_ready,
@@ -100,6 +105,11 @@ impl Candidate {
             Urgency::Forced => is_eligible,
             Urgency::LastResort(worst) => self.eligibility <= Eligibility::LastResort(worst),
         }
+    }
+
+    /// Such a node adds no fault tolerance.
+    pub const fn has_segment_fault(&self) -> bool {
+        self.is_off_segment || self.is_isolated
     }
 
     /// Whether its application serves better than this node's, and it would keep the VIP.
