@@ -55,11 +55,11 @@ pub struct Candidate {
     /// The others could not reach it when it last owned the VIP, within the hold-down.
     gave_up_vip: bool,
     is_warming: bool,
+    /// It has handed over for a lack of sockets. After a relapse, the VIP could not leave it again.
+    lacked_sockets: bool,
     /// The node with the longest log takes over fastest.
     log: Reverse<u64>,
     pub node: NodeId,
-    /// It has handed over for a lack of sockets. After a relapse, the VIP could not leave it again.
-    lacked_sockets: bool,
 }
 
 impl Candidate {

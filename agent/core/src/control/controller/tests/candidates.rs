@@ -1,6 +1,7 @@
 //! Tests of which standby gets the VIP. Without a weakness, node 2 would.
 
 use super::*;
+use crate::state::events::typed::{HandoverCause, TypedEvent};
 
 fn owner(weaken: impl Fn(&mut NodeReport)) -> Node {
     let mut node = Node::holding();
@@ -26,4 +27,20 @@ fn a_standby_that_hears_no_other_node_comes_last() {
     assert_comes_last(owner(|report| {
         report.vip_probe.segment.hears = [(n(1), false), (n(3), false)].into()
     }));
+}
+
+#[test]
+fn a_standby_that_recently_lacked_sockets_comes_last() {
+    let mut node = owner(|_| {});
+    let mut facts = Facts::clone(node.c.facts());
+    facts.active_version = crate::base::version::CURRENT.max;
+    let handover = facts.record(TypedEvent::Handover {
+        from: facts.node_name(n(2)),
+        to: facts.node_name(n(1)),
+        cause: HandoverCause::Shortage,
+        reason: String::new(),
+    });
+    node.feed(Event::Applied(Arc::new(facts)));
+    node.applied(handover);
+    assert_comes_last(node);
 }
