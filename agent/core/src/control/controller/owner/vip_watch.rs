@@ -409,11 +409,7 @@ impl VipWatch {
                 && !self.tried.contains_key(&(candidate.node, attempt))
                 && candidate.suits(cx, Urgency::Needed)
         });
-        Some(
-            untried
-                .min_by_key(|c| (cx.facts.admin_of(c.node), c.node))?
-                .node,
-        )
+        Some(untried.min()?.node)
     }
 }
 

@@ -52,10 +52,11 @@ fn report(vip_probe: VipObservation) -> Arc<NodeReport> {
 
 /// Nodes 2 and 3 report this for some time. Returns the node to which the owner hands over.
 fn successor(node: &mut Node, seconds: u64, seen: [&VipObservation; 2]) -> Option<NodeId> {
-    let (reports, until) = (
-        seen.map(|seen| report(seen.clone())),
-        node.now + seconds * 1000,
-    );
+    successor_among(node, seconds, seen.map(|seen| report(seen.clone())))
+}
+
+fn successor_among(node: &mut Node, seconds: u64, reports: [Arc<NodeReport>; 2]) -> Option<NodeId> {
+    let until = node.now + seconds * 1000;
     while node.now < until && node.c.handing_over_to().is_none() {
         let Some(lease) = sent(&node.wait(EVERY)) else {
             continue;
@@ -418,4 +419,13 @@ fn a_node_on_another_segment_does_not_count_but_only_failed_probes_move_the_vip(
         ..standby(&node, &[LPD])
     };
     assert_eq!(successor(&mut node, 5, [&outside(3), &failing]), Some(n(3)));
+}
+
+#[test]
+fn an_unreachable_vip_moves_to_a_warm_standby_first() {
+    let mut node = owner(1);
+    let warm = report(standby(&node, &[(1, ProbeFault::NoAnswer)]));
+    let mut warming = warm.clone();
+    Arc::make_mut(&mut warming).application = crate::control::vip_check::ApplicationPhase::Warming;
+    assert_eq!(successor_among(&mut node, 10, [warming, warm]), Some(n(3)));
 }
