@@ -12,6 +12,12 @@ use crate::exit::{Exit, Failure};
 use crate::output::{Progress, note};
 use ha_os::process::StopSignal;
 
+fn warn_of_segment(ctx: &Context, status: &StatusReply, node: &str) {
+    if let Some(caution) = cautions::before_move(status, node).filter(|_| !ctx.out.is_json()) {
+        note(&format!("warning: {caution}"));
+    }
+}
+
 /// Transfers leadership. With a `limit`, waits until the new leader owns the virtual IPs.
 pub(super) async fn transfer(
     ctx: &mut Context,
@@ -27,15 +33,14 @@ pub(super) async fn transfer(
     } else if to != before.leader {
         warn_of_resets(ctx, &before, &to);
     }
-    if !ctx.out.is_json()
-        && let Some(caution) = cautions::before_move(&before, &to)
-    {
-        note(&format!("warning: {caution}"));
-    }
+    warn_of_segment(ctx, &before, &to);
     let moved = ctx
         .cluster
-        .move_leader_from(before.leader, before.term, to)
+        .move_leader_from(before.leader.clone(), before.term, to.clone())
         .await?;
+    if to.is_empty() {
+        warn_of_segment(ctx, &before, &moved.to);
+    }
     let mut owns_vip = false;
     if let Some(limit) = limit {
         let mut progress = Progress::new(&ctx.out);
