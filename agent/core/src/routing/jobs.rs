@@ -151,10 +151,6 @@ pub struct JobWatch {
 
 impl JobWatch {
     pub fn review(&mut self, now: Instant, occasion: Occasion, seen: &SessionEvidence) -> Ruling {
-        let seen = &SessionEvidence {
-            is_backed_up: seen.is_backed_up && occasion != Occasion::VipMoved,
-            ..*seen
-        };
         self.occasion.take_if(|(last, _)| *last != occasion);
         let (_, began) = *self.occasion.get_or_insert((occasion, now));
         let activity = self.classify(now, seen);

@@ -189,3 +189,12 @@ fn a_slow_server_has_time_to_confirm_a_job() {
         );
     }
 }
+
+#[test]
+fn a_few_bytes_behind_a_closed_window_are_a_job_after_a_move() {
+    let end = ends_at(Occasion::VipMoved, |_, seen| {
+        seen.held_bytes = 2048;
+        seen.is_backed_up = true;
+    });
+    assert_eq!(end, None);
+}
