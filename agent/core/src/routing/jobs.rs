@@ -28,6 +28,11 @@ const CLIENT_SILENCE_MAX: Duration = CLIENT_KEEPALIVE.saturating_mul(2);
 pub const JOB_SHOWS_WITHIN: Duration = Duration::from_secs(1);
 /// The time that a server gets for a reply, or for the next part of a download.
 const RESPONSE_WAIT: Duration = Duration::from_secs(10);
+/// A small job moves some bytes at least this often.
+const BLOCK_GAP_MAX: Duration = Duration::from_secs(2);
+/// The longest wait for a session that may be a poller, which would never end. It equals the
+/// longest wait of a clean stop.
+const POLLER_WAIT: Duration = Duration::from_secs(60);
 
 const SLOT_SECONDS: u64 = 5;
 /// One more than the window needs, because the newest slot has only begun.
@@ -67,6 +72,8 @@ pub struct SessionEvidence {
     pub downloaded: u64,
     /// The time since the client's last bytes, if the server has sent none after them.
     pub unanswered_for: Option<Duration>,
+    /// The time since the server's last bytes, if the client has sent none after them.
+    pub answered_for: Option<Duration>,
     pub has_client_closed: bool,
     /// The client's bytes that no server has acknowledged.
     pub held_bytes: u32,
@@ -94,6 +101,8 @@ enum Activity {
     Downloading,
     /// A small request has no reply yet, or the first one is still to come.
     Requesting,
+    /// A small request has just been answered. This is a small job between two blocks, or a poller.
+    Conversing,
     Idle,
 }
 
@@ -121,6 +130,7 @@ impl Occasion {
             // Any other client sees the reset and connects again, so a poller leaves at once.
             (Occasion::NoServer | Occasion::ServerDown, _) => Duration::ZERO,
             (Occasion::ClientMoved, _) => Duration::ZERO,
+            (Occasion::VipMoved, Activity::Conversing) => POLLER_WAIT,
             (Occasion::VipMoved, _) => Duration::MAX,
         }
     }
@@ -201,6 +211,8 @@ impl JobWatch {
             Activity::Downloading
         } else if awaits_reply || seen.age < JOB_SHOWS_WITHIN {
             Activity::Requesting
+        } else if seen.answered_for.is_some_and(|time| time < BLOCK_GAP_MAX) {
+            Activity::Conversing
         } else {
             Activity::Idle
         }

@@ -83,13 +83,15 @@ impl SessionEntry {
         if link.job.is_unanswered && server.is_some_and(StreamHandle::hides_queued_bytes) {
             held_bytes = held_bytes.max(BULK_BYTES);
         }
+        let sender = self.bytes.last_sender();
+        let idle_for = self.timers.idle_for(sender, now);
         let server_silence = server.and_then(StreamHandle::silent_for);
         SessionEvidence {
             age: at - self.began,
             is_bulk: link.job.meter.is_bulk(at),
             downloaded: self.bytes(Side::Server),
-            unanswered_for: (self.bytes.last_sender() == Side::Client)
-                .then(|| self.timers.idle_for(Side::Client, now)),
+            unanswered_for: (sender == Side::Client).then_some(idle_for),
+            answered_for: (sender == Side::Server && self.bytes(sender) > 0).then_some(idle_for),
             has_client_closed: client.is_some_and(StreamHandle::peer_is_done),
             held_bytes,
             is_backed_up: server_silence == Some(Duration::ZERO),

@@ -34,7 +34,8 @@ fn a_stop_misdirected_syns_and_the_setting_end_the_connections() {
 fn a_stop_waits_only_for_the_job(cluster: &mut Cluster) {
     cluster.make_owner(1, BOUND);
     let idle = connect(cluster);
-    let job = stop_during_job(cluster);
+    // Each block of this job is answered at once, and all of them are less than a bulk transfer.
+    let job = stop_during_job(cluster, 100);
     job.close().expect("the job ends whole");
     assert_reset("the last job", vec![idle], Instant::now(), PROMPTLY);
     restart_after_prompt_exit(cluster);
@@ -42,22 +43,22 @@ fn a_stop_waits_only_for_the_job(cluster: &mut Cluster) {
 
 fn a_second_signal_ends_the_wait(cluster: &mut Cluster) {
     cluster.make_owner(1, BOUND);
-    let job = stop_during_job(cluster);
+    let job = stop_during_job(cluster, BULK_BYTES);
     cluster.agent(1).signal(libc::SIGTERM);
     assert_reset("a second signal", vec![job], Instant::now(), PROMPTLY);
     restart_after_prompt_exit(cluster);
 }
 
 /// Signals node-1, and returns a job that has continued for two seconds after the handover.
-fn stop_during_job(cluster: &mut Cluster) -> Connection {
+fn stop_during_job(cluster: &mut Cluster, block: u32) -> Connection {
     wait_for_fault_tolerance(cluster);
     let mut job = connect(cluster);
-    job.exchange(BULK_BYTES.into()).expect("the job begins");
+    job.exchange(block.into()).expect("the job begins");
     cluster.agent(1).signal(libc::SIGTERM);
     cluster.wait_for_other_owner(1, SOON);
     for _ in 0..10 {
         sleep(Duration::from_millis(200));
-        job.exchange(BULK_BYTES.into()).expect("the job continues");
+        job.exchange(block.into()).expect("the job continues");
     }
     assert!(!cluster.agent_ended(1), "the agent must wait for the job");
     job

@@ -198,3 +198,18 @@ fn a_few_bytes_behind_a_closed_window_are_a_job_after_a_move() {
     });
     assert_eq!(end, None);
 }
+
+/// Sends small blocks until second `last`, and each is confirmed at once.
+fn dialogue(last: u64) -> impl Fn(u64, &mut SessionEvidence) {
+    move |second, seen| {
+        seen.age = Duration::from_secs(2 + second);
+        seen.answered_for = Some(Duration::from_secs(second.saturating_sub(last)));
+    }
+}
+
+#[test]
+fn a_former_owner_waits_for_a_small_job_but_only_a_minute_for_a_poller() {
+    assert_eq!(ends_at(Occasion::VipMoved, dialogue(3)), Some(5));
+    assert_eq!(ends_at(Occasion::VipMoved, dialogue(u64::MAX)), Some(60));
+    assert_eq!(reset_at(dialogue(3)), Some(0));
+}
