@@ -281,13 +281,13 @@ impl SessionEntry {
         self.awaits_flush.store(false, Relaxed);
         self.flush_bytes();
         if let Some(link) = &mut *self.link() {
-            self.record_upload(link, at);
+            self.record_traffic(link, at);
         }
     }
 
-    fn record_upload(&self, link: &mut ServerLink, at: Instant) {
+    fn record_traffic(&self, link: &mut ServerLink, at: Instant) {
         link.job
-            .record(at, self.bytes(Side::Client), self.bytes.last_sender());
+            .record(at, self.bytes.totals(), self.bytes.last_sender());
     }
 
     pub(super) fn bytes(&self, from: Side) -> u64 {
@@ -322,7 +322,7 @@ impl SessionEntry {
         };
         let first = !link.sockets.were_checked();
         let mut next = self.timers.check(self.protocol, &mut link.sockets, now)?;
-        self.record_upload(link, at);
+        self.record_traffic(link, at);
         if !self.continues(link, now, at) {
             return Err(CloseReason::ServerDown);
         }

@@ -1,7 +1,7 @@
 //! Decides whether a TCP session is a job. No other code does.
 //!
 //! ```text
-//!   SessionEvidence --classify--> Activity --patience of the Occasion--> Ruling
+//!   SessionEvidence --classify--> Activity --Occasion::waits_for--> Ruling
 //! ```
 //!
 //! The same evidence is the same activity on every occasion. The occasions differ only in the
@@ -30,6 +30,9 @@ pub const JOB_SHOWS_WITHIN: Duration = Duration::from_secs(1);
 const RESPONSE_WAIT: Duration = Duration::from_secs(10);
 /// A small job moves some bytes at least this often.
 const BLOCK_GAP_MAX: Duration = Duration::from_secs(2);
+/// An older session of small blocks is probably a poller, which would keep a moved client on two
+/// servers.
+const SMALL_JOB_MAX: Duration = Duration::from_secs(10);
 /// The longest wait for a session that may be a poller, which would never end. It equals the
 /// longest wait of a clean stop.
 const POLLER_WAIT: Duration = Duration::from_secs(60);
@@ -38,15 +41,15 @@ const SLOT_SECONDS: u64 = 5;
 /// One more than the window needs, because the newest slot has only begun.
 const SLOTS: usize = (BULK_WINDOW.as_secs() / SLOT_SECONDS) as usize + 1;
 
-/// Counts a client's recent bytes. It forgets them up to one slot late, and never early.
+/// Counts one side's recent bytes. It forgets them up to one slot late, and never early.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct UploadMeter {
+pub struct BulkMeter {
     /// Newest first. A slot saturates far above [`BULK_BYTES`].
     slots: [u16; SLOTS],
     newest: u32,
 }
 
-impl UploadMeter {
+impl BulkMeter {
     pub fn record(&mut self, now: Instant, bytes: u64) {
         let slot = (now.saturating_since(Instant(0)).as_secs() / SLOT_SECONDS) as u32;
         let passed = (slot.saturating_sub(self.newest) as usize).min(SLOTS);
@@ -66,10 +69,9 @@ impl UploadMeter {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SessionEvidence {
     pub age: Duration,
-    /// See [`UploadMeter::is_bulk`].
-    pub is_bulk: bool,
-    /// All bytes that the server has sent.
-    pub downloaded: u64,
+    /// See [`BulkMeter::is_bulk`].
+    pub is_bulk_upload: bool,
+    pub is_bulk_download: bool,
     /// The time since the client's last bytes, if the server has sent none after them.
     pub unanswered_for: Option<Duration>,
     /// The time since the server's last bytes, if the client has sent none after them.
@@ -90,6 +92,17 @@ impl SessionEvidence {
     /// Such a session has relayed nothing, so one look decides, at any time.
     pub fn is_job_without_server(&self) -> bool {
         JobWatch::default().review(Instant::ZERO, Occasion::NoServer, self) == Ruling::Job
+    }
+
+    fn has_moved_within(&self, time: Duration) -> bool {
+        let idle_for = self.unanswered_for.or(self.answered_for);
+        idle_for.is_some_and(|idle_for| idle_for < time)
+    }
+
+    /// Whether bytes still flow, or wait only for the client.
+    fn is_flowing(&self) -> bool {
+        (self.has_moved_within(BLOCK_GAP_MAX) && self.server_silent_for < BLOCK_GAP_MAX)
+            || self.undelivered_bytes >= BULK_BYTES
     }
 }
 
@@ -120,18 +133,21 @@ pub enum Occasion {
 }
 
 impl Occasion {
-    /// How long the occasion waits for an activity. `Duration::MAX` leaves the limit to the caller.
-    fn patience(self, activity: Activity) -> Duration {
+    /// Whether the occasion still waits for an activity. Its caller may have a limit of its own.
+    fn waits_for(self, activity: Activity, waited: Duration, seen: &SessionEvidence) -> bool {
         match (self, activity) {
-            (_, Activity::Idle) => Duration::ZERO,
+            (_, Activity::Idle) => false,
             // A server that takes no new connection may just be busy.
-            (Occasion::ServerDown, Activity::Uploading) => FINISH_WITHIN,
-            (_, Activity::Uploading) => Duration::MAX,
+            (Occasion::ServerDown, Activity::Uploading) => waited < FINISH_WITHIN,
+            (_, Activity::Uploading) => true,
             // Any other client sees the reset and connects again, so a poller leaves at once.
-            (Occasion::NoServer | Occasion::ServerDown, _) => Duration::ZERO,
-            (Occasion::ClientMoved, _) => Duration::ZERO,
-            (Occasion::VipMoved, Activity::Conversing) => POLLER_WAIT,
-            (Occasion::VipMoved, _) => Duration::MAX,
+            (Occasion::NoServer | Occasion::ServerDown, _) => false,
+            // The client may have moved because the machine is silent, and must not wait there.
+            (Occasion::ClientMoved, _) if !seen.is_flowing() => false,
+            (Occasion::ClientMoved, Activity::Downloading) => waited < POLLER_WAIT,
+            (Occasion::ClientMoved, _) => seen.age < SMALL_JOB_MAX,
+            (Occasion::VipMoved, Activity::Conversing) => waited < POLLER_WAIT,
+            (Occasion::VipMoved, _) => true,
         }
     }
 }
@@ -151,9 +167,6 @@ pub struct JobWatch {
     occasion: Option<(Occasion, Instant)>,
     upload_backlog_until: Instant,
     download_backlog_until: Instant,
-    /// The server's total when it last completed [`BULK_BYTES`].
-    downloaded: Option<u64>,
-    download_until: Instant,
     /// When the client last owed no acknowledgement.
     client_heard_at: Instant,
     was_server_silent: bool,
@@ -183,7 +196,7 @@ impl JobWatch {
 
         if is_server_dead || is_client_lost {
             Ruling::Stalled
-        } else if now - began < occasion.patience(activity) {
+        } else if occasion.waits_for(activity, now - began, seen) {
             Ruling::Job
         } else {
             Ruling::NoJob
@@ -198,20 +211,15 @@ impl JobWatch {
         } else if seen.undelivered_bytes.saturating_add(seen.held_bytes) >= BULK_BYTES {
             self.download_backlog_until = now + BULK_WINDOW;
         }
-        let counted = self.downloaded.get_or_insert(seen.downloaded);
-        if seen.downloaded >= *counted + u64::from(BULK_BYTES) {
-            *counted = seen.downloaded;
-            self.download_until = now + RESPONSE_WAIT;
-        }
-        let is_downloading = now < self.download_until;
+        let is_downloading = seen.is_bulk_download && seen.has_moved_within(RESPONSE_WAIT);
         let awaits_reply = seen.unanswered_for.is_some_and(|time| time < RESPONSE_WAIT);
-        if seen.is_bulk || seen.has_client_closed || now < self.upload_backlog_until {
+        if seen.is_bulk_upload || seen.has_client_closed || now < self.upload_backlog_until {
             Activity::Uploading
         } else if is_downloading || now < self.download_backlog_until {
             Activity::Downloading
         } else if awaits_reply || seen.age < JOB_SHOWS_WITHIN {
             Activity::Requesting
-        } else if seen.answered_for.is_some_and(|time| time < BLOCK_GAP_MAX) {
+        } else if seen.has_moved_within(BLOCK_GAP_MAX) {
             Activity::Conversing
         } else {
             Activity::Idle

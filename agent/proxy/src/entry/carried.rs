@@ -30,7 +30,7 @@ impl SessionEntry {
     pub(crate) fn review_progress(&self, now: u32, at: Instant) -> Option<CloseReason> {
         let ruling = match &mut *self.link() {
             Some(link) => {
-                self.record_upload(link, at);
+                self.record_traffic(link, at);
                 link.sockets.probe_client(Some(CLIENT_KEEPALIVE));
                 let seen = self.evidence(link, now, at);
                 let watch = link.progress.get_or_insert_default();

@@ -4,7 +4,7 @@ use super::{ServerLink, SessionEntry, Side};
 use crate::tcp::state::StreamHandle;
 use ha_core::base::time::Instant;
 use ha_core::routing::jobs::{
-    BULK_BYTES, JobWatch, Occasion, Ruling, SILENCE_MAX, SessionEvidence, UploadMeter,
+    BULK_BYTES, BulkMeter, JobWatch, Occasion, Ruling, SILENCE_MAX, SessionEvidence,
 };
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
@@ -42,12 +42,13 @@ impl Departure {
     }
 }
 
-/// The client's upload.
+/// A session's recent traffic.
 #[derive(Debug, Default)]
 pub(super) struct Job {
-    meter: UploadMeter,
-    /// The client's bytes that `meter` has seen.
-    metered: u64,
+    upload: BulkMeter,
+    download: BulkMeter,
+    /// The totals of the client and the server that the meters have seen.
+    metered: [u64; 2],
     /// The client has sent in bulk, and has sent last. This stands in for a hidden send queue.
     is_unanswered: bool,
     /// The server's socket has the shorter keepalive time of a server that is down.
@@ -65,12 +66,13 @@ impl Job {
         }
     }
 
-    /// Records the total of the client's bytes, and the side that has sent last.
-    pub(super) fn record(&mut self, now: Instant, uploaded: u64, last_sender: Side) {
-        self.meter.record(now, uploaded - self.metered);
-        self.metered = uploaded;
+    /// Records the totals of the client and the server, and the side that has sent last.
+    pub(super) fn record(&mut self, now: Instant, totals: [u64; 2], last_sender: Side) {
+        self.upload.record(now, totals[0] - self.metered[0]);
+        self.download.record(now, totals[1] - self.metered[1]);
+        self.metered = totals;
         self.is_unanswered =
-            last_sender == Side::Client && (self.is_unanswered || self.meter.is_bulk(now));
+            last_sender == Side::Client && (self.is_unanswered || self.upload.is_bulk(now));
     }
 }
 
@@ -88,8 +90,8 @@ impl SessionEntry {
         let server_silence = server.and_then(StreamHandle::silent_for);
         SessionEvidence {
             age: at - self.began,
-            is_bulk: link.job.meter.is_bulk(at),
-            downloaded: self.bytes(Side::Server),
+            is_bulk_upload: link.job.upload.is_bulk(at),
+            is_bulk_download: link.job.download.is_bulk(at),
             unanswered_for: (sender == Side::Client).then_some(idle_for),
             answered_for: (sender == Side::Server && self.bytes(sender) > 0).then_some(idle_for),
             has_client_closed: client.is_some_and(StreamHandle::peer_is_done),

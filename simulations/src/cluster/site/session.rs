@@ -14,7 +14,7 @@ use ha_core::control::carry_over::SessionOrder;
 use ha_core::control::controller::Event;
 use ha_core::model::{OnDown, Protocol};
 use ha_core::routing::jobs::{
-    JobWatch, Occasion, REVIEW_EVERY, Ruling, SessionEvidence, UploadMeter,
+    BulkMeter, JobWatch, Occasion, REVIEW_EVERY, Ruling, SessionEvidence,
 };
 use ha_core::routing::sticky_use::StickyUse;
 use ha_core::routing::view::View;
@@ -30,7 +30,7 @@ pub(super) struct Session {
     pub route: Route,
     id: u64,
     accepted: Accepted,
-    meter: UploadMeter,
+    meter: BulkMeter,
     /// Set while `on_down = "finish"` applies, with the time of the next review.
     watch: Option<(JobWatch, Instant)>,
     /// Set while the session runs after a move.
@@ -47,7 +47,7 @@ impl Session {
         Session {
             route,
             id: accepted.site.with(|m| m.sessions.insert(route)),
-            meter: UploadMeter::default(),
+            meter: BulkMeter::default(),
             watch: None,
             progress: None,
             was_carried: false,
@@ -129,7 +129,7 @@ impl Session {
         let is_window_closed = is_reached && is_stalled && self.route.is_job;
         SessionEvidence {
             age: Duration::from_millis(now() - self.route.opened_at),
-            is_bulk: self.meter.is_bulk(clock),
+            is_bulk_upload: self.meter.is_bulk(clock),
             held_bytes: if is_window_closed || !is_reached {
                 bytes
             } else {

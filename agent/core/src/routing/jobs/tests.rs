@@ -26,7 +26,7 @@ fn an_idle_session_and_a_small_request_are_reset_at_once() {
 #[test]
 fn a_job_continues_for_35_minutes() {
     let jobs: [fn(u64, &mut SessionEvidence); 4] = [
-        |_, seen| seen.is_bulk = true,
+        |_, seen| seen.is_bulk_upload = true,
         |_, seen| seen.has_client_closed = true,
         |_, seen| seen.held_bytes = 8192,
         |_, seen| {
@@ -40,7 +40,7 @@ fn a_job_continues_for_35_minutes() {
 #[test]
 fn a_session_is_reset_once_its_job_is_over() {
     assert_eq!(
-        reset_at(|second, seen| seen.is_bulk = second < 50),
+        reset_at(|second, seen| seen.is_bulk_upload = second < 50),
         Some(50)
     );
     let paper_out = |second, seen: &mut SessionEvidence| {
@@ -66,7 +66,7 @@ fn only_a_lasting_silence_of_a_down_server_ends_a_job() {
 #[test]
 fn bulk_is_8_kib_within_30_seconds_whenever_they_begin() {
     for start in (0..10_000).step_by(250) {
-        let mut meter = UploadMeter::default();
+        let mut meter = BulkMeter::default();
         meter.record(at_ms(start), 8191);
         assert!(!meter.is_bulk(at_ms(start)));
         meter.record(at_ms(start + 30_000), 1);
@@ -77,17 +77,10 @@ fn bulk_is_8_kib_within_30_seconds_whenever_they_begin() {
 
 #[test]
 fn polls_never_add_up_to_bulk() {
-    let mut meter = UploadMeter::default();
+    let mut meter = BulkMeter::default();
     for second in 0..600 {
         meter.record(at_ms(second * 1000), 200);
         assert!(!meter.is_bulk(at_ms(second * 1000)));
-    }
-}
-
-fn after_move(downloaded: u64) -> JobWatch {
-    JobWatch {
-        downloaded: Some(downloaded),
-        ..JobWatch::default()
     }
 }
 
@@ -103,11 +96,11 @@ fn each_sign_of_a_job_counts_after_a_move() {
     let review = |change: fn(&mut SessionEvidence)| {
         let mut seen = quiet();
         change(&mut seen);
-        after_move(0).review(at_ms(0), Occasion::VipMoved, &seen)
+        JobWatch::default().review(at_ms(0), Occasion::VipMoved, &seen)
     };
     let jobs = [
         review(|seen| seen.age = Duration::from_millis(999)),
-        review(|seen| seen.is_bulk = true),
+        review(|seen| seen.is_bulk_upload = true),
         review(|seen| seen.has_client_closed = true),
         review(|seen| seen.held_bytes = BULK_BYTES),
         review(|seen| seen.unanswered_for = Some(Duration::from_secs(9))),
@@ -122,30 +115,24 @@ fn each_sign_of_a_job_counts_after_a_move() {
 }
 
 #[test]
-fn a_download_after_the_move_is_a_job_for_ten_seconds() {
-    let bulk = u64::from(BULK_BYTES);
-    let mut watch = after_move(bulk);
-    for (ms, downloaded, progress) in [
-        (0, 2 * bulk - 1, Ruling::NoJob),
-        (1000, 2 * bulk, Ruling::Job),
-        (10_999, 2 * bulk, Ruling::Job),
-        (11_000, 2 * bulk, Ruling::NoJob),
+fn a_download_continues_unless_its_server_is_down() {
+    for (occasion, last, end) in [
+        (Occasion::VipMoved, 100, 110),
+        (Occasion::ClientMoved, 20, 22),
+        (Occasion::ClientMoved, 100, 60),
+        (Occasion::ServerDown, 20, 0),
     ] {
-        let seen = SessionEvidence {
-            downloaded,
-            ..quiet()
-        };
-        assert_eq!(
-            watch.review(at_ms(ms), Occasion::VipMoved, &seen),
-            progress,
-            "{ms} ms"
-        );
+        let found = ends_at(occasion, |second, seen| {
+            dialogue(last)(second, seen);
+            seen.is_bulk_download = true;
+        });
+        assert_eq!(found, Some(end), "{occasion:?}");
     }
 }
 
 #[test]
 fn a_client_stalls_after_owing_an_acknowledgement_for_16_seconds() {
-    let mut watch = after_move(0);
+    let mut watch = JobWatch::default();
     assert_eq!(
         watch.review(at_ms(60_000), Occasion::VipMoved, &quiet()),
         Ruling::NoJob
@@ -171,7 +158,7 @@ fn a_client_stalls_after_owing_an_acknowledgement_for_16_seconds() {
 
 #[test]
 fn a_slow_server_has_time_to_confirm_a_job() {
-    let mut watch = after_move(0);
+    let mut watch = JobWatch::default();
     for (ms, held_bytes, expected) in [
         (0, 100_000, Ruling::Job),
         (29_999, 0, Ruling::Job),
@@ -212,4 +199,16 @@ fn a_former_owner_waits_for_a_small_job_but_only_a_minute_for_a_poller() {
     assert_eq!(ends_at(Occasion::VipMoved, dialogue(3)), Some(5));
     assert_eq!(ends_at(Occasion::VipMoved, dialogue(u64::MAX)), Some(60));
     assert_eq!(reset_at(dialogue(3)), Some(0));
+}
+
+#[test]
+fn a_moved_client_finishes_a_small_job_only_while_its_server_answers() {
+    assert_eq!(ends_at(Occasion::ClientMoved, dialogue(3)), Some(5));
+    assert_eq!(ends_at(Occasion::ClientMoved, dialogue(u64::MAX)), Some(8));
+    let on_silent_server = ends_at(Occasion::ClientMoved, |_, seen| {
+        seen.age = Duration::from_secs(6);
+        seen.unanswered_for = Some(Duration::ZERO);
+        seen.server_silent_for = Duration::from_secs(5);
+    });
+    assert_eq!(on_silent_server, Some(0));
 }
