@@ -62,6 +62,8 @@ pub enum Planted {
     AcceptsWithoutServer,
     /// An accepted job is reset after its retries.
     JobDoesNotWait,
+    /// A session counts as idle as soon as its last block is answered.
+    IdleBetweenBlocks,
     /// A sticky session expires under an open connection.
     ExpiresWhileConnected,
     /// A restarted voter does not wait out its earlier lease grant.
@@ -298,8 +300,8 @@ impl Bug {
                 witness: true,
                 ..run
             },
-            // A single node has no peer to conflict with.
-            (_, 1) => Run {
+            // A single node has no peer to conflict with, and a clean stop is played with three.
+            (_, 1) | (Planted::IdleBetweenBlocks, _) => Run {
                 nodes: 3,
                 witness: false,
                 ..run

@@ -68,6 +68,12 @@ pub const ALL: &[Bug] = &[
         &["job"],
     ),
     bug(
+        "idle-between-blocks",
+        Planted::IdleBetweenBlocks,
+        Theme::Site,
+        &["job"],
+    ),
+    bug(
         "job-does-not-wait",
         Planted::JobDoesNotWait,
         Theme::Site,

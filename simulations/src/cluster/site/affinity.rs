@@ -1,6 +1,7 @@
 //! Checks the server of each session: a device stays on a usable one, and avoids one that warms up.
 
 use super::calendar::SiteEvent;
+use super::devices::Habit;
 use super::excuses::{self, Excuse};
 use super::machines::Trouble;
 use super::proxy::Route;
@@ -12,6 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) const SEEN_WITHIN: u64 = 2000;
 /// An order reaches a former owner with the reply to its second list from now.
 const ORDERED_WITHIN: u64 = 600;
+/// A connection of small requests may be a small job for 10 s, and is reviewed once a second.
+const POLLER_SHOWS_WITHIN: u64 = 11_000 + 2 * TICK;
 
 #[derive(Default)]
 pub(super) struct Affinity {
@@ -134,7 +137,10 @@ pub(super) fn check_splits(site: &Site) {
             let is_in_use = machine.is_connected()
                 && (!is_carried || m.machines[open.owner].is_connected())
                 && !machine.has(Trouble::TakenOut);
-            (is_split && is_in_use && !open.is_job).then_some((*open, last.node, departure))
+            let is_job = open.habit.is_job()
+                || open.habit.is_light_job()
+                || (open.habit != Habit::Holds && now() < open.opened_at + POLLER_SHOWS_WITHIN);
+            (is_split && is_in_use && !is_job).then_some((*open, last.node, departure))
         };
         Vec::from_iter(m.sessions.open.values().filter_map(split))
     });

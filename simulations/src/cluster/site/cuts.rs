@@ -35,6 +35,23 @@ pub(super) fn on_reset(site: &Site, activity: Activity, reset: Reset) {
     }
 }
 
+/// A move of the VIP must treat a small job or a download like any job, while its server answers.
+pub(super) fn check_light_job(site: &Site, activity: Activity, route: Route, reset: Reset) {
+    if let Reset::LeaseEnded { owner, handover } = reset
+        && is_answered_light_job(site, route)
+    {
+        check_lost_lease(site, activity, owner, handover);
+    }
+}
+
+fn is_answered_light_job(site: &Site, route: Route) -> bool {
+    route.habit.is_light_job()
+        && site.machine(route.node, |m| {
+            let mut troubles = m.troubles_since(route.opened_at);
+            troubles.all(|e| matches!(e.trouble, Trouble::ShuttingDown | Trouble::TakenOut))
+        })
+}
+
 /// The nodes whose verdicts can end a session in the proxy of `node`. They differ after a move.
 fn deciders(site: &Site, node: usize) -> impl Iterator<Item = usize> {
     std::iter::once(node).chain(site.universe.owner())
@@ -154,12 +171,10 @@ fn check_carried_job(site: &Site, former: usize, handover: Handover, what: Strin
 /// The machine is about to go off, which would excuse the loss of any job.
 pub(super) fn on_clean_stop(site: &Site, node: usize, began_at: u64) {
     let is_finishing = site.host(node).is_some_and(|host| host.gate.is_finishing());
-    let has_job = site.with(|m| {
-        m.sessions
-            .open
-            .values()
-            .any(|r| r.owner == node && r.is_job)
-    });
+    let open = site.with(|m| Vec::from_iter(m.sessions.open.values().copied()));
+    let has_job = open
+        .into_iter()
+        .any(|r| r.owner == node && (r.habit.is_job() || is_answered_light_job(site, r)));
     // The node's clock may be fast.
     if is_finishing && has_job && now() + MARGIN < began_at + STOP_WAIT {
         site.violate(format!(

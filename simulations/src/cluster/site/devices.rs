@@ -3,6 +3,7 @@
 use super::session::Session;
 use super::waits::{self, Target};
 use super::{Site, TICK, affinity, cuts, excuses, now, proxy};
+use crate::cluster::planted::Planted;
 use crate::cluster::scheduler::world_ms;
 use crate::controllers::rng::Rng;
 use ha_core::base::hash::mix;
@@ -16,6 +17,15 @@ const KINDS: [&[Habit]; 6] = [
     &[Habit::Polls, Habit::PrintsLong],
     &[Habit::GivesUp, Habit::Holds],
     &[Habit::Holds, Habit::OutwaitsExpiry],
+];
+/// The devices of every fourth site. Beside a long job, every stop would wait anyway.
+const LIGHT_KINDS: [&[Habit]; KINDS.len()] = [
+    &[Habit::Polls],
+    &[Habit::Polls, Habit::PrintsSmall],
+    &[Habit::PrintsSmall],
+    &[Habit::Polls, Habit::Downloads],
+    KINDS[4],
+    KINDS[5],
 ];
 pub(super) const RETRY_AFTER: u64 = 500;
 
@@ -33,6 +43,9 @@ pub(super) enum Habit {
     Prints,
     /// Sends jobs that outlast the checks of a failing server.
     PrintsLong,
+    /// Sends jobs of a few bytes, each block of which the server confirms.
+    PrintsSmall,
+    Downloads,
     /// A new device, which connects once.
     Visits,
 }
@@ -40,6 +53,11 @@ pub(super) enum Habit {
 impl Habit {
     pub const fn is_job(self) -> bool {
         matches!(self, Habit::Prints | Habit::PrintsLong)
+    }
+
+    /// Whether it counts as a job only while its server answers.
+    pub const fn is_light_job(self) -> bool {
+        matches!(self, Habit::PrintsSmall | Habit::Downloads)
     }
 
     /// How long the device waits for an answer. Only `GivesUp` also aborts a connect.
@@ -65,13 +83,24 @@ impl fmt::Display for Activity {
     }
 }
 
+fn kinds(site: &Site) -> [&'static [Habit]; KINDS.len()] {
+    let is_light = match site.universe.planted {
+        // With this question, the recorded seeds keep the jobs for which they are there.
+        Planted::Nothing => {
+            super::setup::choose(site.setup.seed, 676_945, &[true, false, false, false])
+        }
+        planted => planted == Planted::IdleBetweenBlocks,
+    };
+    if is_light { LIGHT_KINDS } else { KINDS }
+}
+
 pub(super) async fn start(site: Site) {
     let begin = |device, habit| site.spawn_routine(live(site.clone(), Activity { device, habit }));
     // Round robin gives each server one device of each kind.
     let servers = site.universe.size();
     let residents = KINDS.len() * servers;
     for device in 0..residents {
-        for habit in KINDS[device / servers] {
+        for habit in kinds(&site)[device / servers] {
             begin(device, *habit);
         }
         world_ms(TICK).await;
@@ -88,7 +117,7 @@ async fn live(site: Site, activity: Activity) {
     let mut rng = Rng::new(mix(mix(site.setup.seed) ^ device as u64) ^ habit as u64);
     let ports = site.setup.ports();
     // A second choice at the same moment would take a turn of the round robin.
-    if KINDS
+    if kinds(&site)
         .get(device / site.universe.size())
         .is_some_and(|habits| habits[0] != habit)
     {
@@ -101,6 +130,8 @@ async fn live(site: Site, activity: Activity) {
             Habit::StaysConnected | Habit::Holds => (u64::MAX, 0),
             Habit::OutwaitsExpiry => (0, site.setup.expire(backend) * 3 / 2),
             Habit::Prints => (rng.within(1000, 6000), rng.within(5000, 25_000)),
+            Habit::PrintsSmall => (rng.within(1000, 6000), rng.within(1000, 5000)),
+            Habit::Downloads => (rng.within(2000, 15_000), rng.within(5000, 25_000)),
             Habit::PrintsLong => (rng.within(60_000, 120_000), rng.within(1000, 5000)),
         };
         loop {
@@ -149,6 +180,7 @@ async fn transfer(
     let mut answered_at = now();
     while now() - answered_at < activity.habit.patience() {
         if let Some(reset) = session.poll() {
+            cuts::check_light_job(site, activity, route, reset);
             return Err(Failure::Reset(reset));
         }
         let is_connected = session.is_connected();

@@ -67,7 +67,7 @@ pub(super) struct Route {
     pub server: ServerId,
     pub port: u16,
     pub owner: usize,
-    pub is_job: bool,
+    pub habit: Habit,
 }
 
 /// Why a connection that the VIP had accepted was reset.
@@ -437,7 +437,7 @@ impl Accepted {
             server,
             port: self.port,
             owner: self.owner,
-            is_job: self.activity.habit.is_job(),
+            habit: self.activity.habit,
         };
         self.entry.update(|session| session.server = Some(server));
         Some(Session::new(self, route))

@@ -31,6 +31,9 @@ pub(super) struct Session {
     id: u64,
     accepted: Accepted,
     meter: BulkMeter,
+    download: BulkMeter,
+    /// When the application last answered.
+    answered_at: u64,
     /// Set while `on_down = "finish"` applies, with the time of the next review.
     watch: Option<(JobWatch, Instant)>,
     /// Set while the session runs after a move.
@@ -48,6 +51,8 @@ impl Session {
             route,
             id: accepted.site.with(|m| m.sessions.insert(route)),
             meter: BulkMeter::default(),
+            download: BulkMeter::default(),
+            answered_at: now(),
             watch: None,
             progress: None,
             was_carried: false,
@@ -117,17 +122,30 @@ impl Session {
         }
         if self.is_connected() && !is_stalled {
             self.meter.record(clock, bytes.into());
+            self.answered_at = now();
+            if self.route.habit == Habit::Downloads {
+                self.download.record(clock, JOB_BYTES.into());
+            }
             self.accepted
                 .entry
                 .update(|session| session.bytes_in += u64::from(bytes));
             if !self.was_carried && self.accepted.is_carried() {
                 self.was_carried = true;
-                site.count("jobs carried over", self.route.is_job.into());
+                site.count("jobs carried over", self.route.habit.is_job().into());
+                site.count(
+                    "small jobs and downloads carried over",
+                    self.route.habit.is_light_job().into(),
+                );
             }
         }
         // A small request fits into the receive buffer of an application that does not read.
-        let is_window_closed = is_reached && is_stalled && self.route.is_job;
+        let is_window_closed = is_reached && is_stalled && self.route.habit.is_job();
+        let waited = Duration::from_millis(now() - self.answered_at);
+        let sees_answer = waited.is_zero() && site.universe.planted != Planted::IdleBetweenBlocks;
         SessionEvidence {
+            is_bulk_download: self.download.is_bulk(clock),
+            unanswered_for: (bytes > 0 && !waited.is_zero()).then_some(waited),
+            answered_for: (bytes > 0 && sees_answer).then_some(waited),
             age: Duration::from_millis(now() - self.route.opened_at),
             is_bulk_upload: self.meter.is_bulk(clock),
             held_bytes: if is_window_closed || !is_reached {

@@ -46,7 +46,7 @@ pub fn timing_of(seed: u64) -> Timing {
     choose(seed, 1, &[Timing::Lan, Timing::Wan])
 }
 
-fn choose<T: Copy>(seed: u64, question: u64, answers: &[T]) -> T {
+pub(super) fn choose<T: Copy>(seed: u64, question: u64, answers: &[T]) -> T {
     answers[(mix(mix(seed) ^ question) % answers.len() as u64) as usize]
 }
 

@@ -34,6 +34,7 @@ pub(super) const fn scenario(planted: Planted) -> Option<(&'static str, SiteEven
         Planted::HandoverResetsJobs | Planted::FormerOwnerAccepts | Planted::OutlastsElement => {
             ("custom", SiteEvent::PatchDay)
         }
+        Planted::IdleBetweenBlocks => ("custom", SiteEvent::AbsenceWithStop),
         Planted::PauseResetsJobs => ("custom", SiteEvent::Backup),
         Planted::AcceptsWithoutServer | Planted::JobDoesNotWait => ("custom", SiteEvent::StopOfAll),
         Planted::ForgetsListeners => ("paragon", SiteEvent::RestartWithAgent),

@@ -191,7 +191,9 @@ fn cause_at(site: &Site, activity: Activity, target: Target) -> Option<Cause> {
             let mut open = m.sessions.open.values();
             let has_session = open.any(|route| route.device == device && route.node == target.node);
             let has_orphan = m.waits.orphaned_until.get(&(device, target.node)) > Some(&now());
-            if target.is_established && (habit.is_job() || habit == Habit::Holds) {
+            if target.is_established
+                && (habit.is_job() || habit.is_light_job() || habit == Habit::Holds)
+            {
                 Some(Cause::SilentConnection)
             } else if has_session || has_orphan {
                 Some(Cause::SilentServerInUse)
