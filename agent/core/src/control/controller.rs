@@ -47,6 +47,7 @@ use crate::base::time::{Instant, Timestamp, scan_pause};
 use crate::control::lease::LeaseRefusal;
 use crate::control::survivor::{BeaconKind, VipBeacon};
 pub use crate::control::vip_check::{NEVER_OWNS_VIP, ObstacleKind};
+use crate::model::Role;
 use crate::routing::refusal::RefusedPorts;
 use crate::routing::view::Routes;
 use crate::state::Facts;
@@ -144,6 +145,33 @@ impl Controller {
 
     /// Handles one event and returns the actions to perform.
     pub fn step(&mut self, now: Instant, wall: Timestamp, event: Event) -> Vec<Action> {
+        let actions = self.handle(now, wall, event);
+        self.check_invariants();
+        actions
+    }
+
+    /// States what holds after each step. The tests and the simulation check it.
+    fn check_invariants(&self) {
+        let cx = context_of!(self);
+        // No grant counts in another term.
+        debug_assert_eq!(cx.term.grants.term(), cx.raft.term);
+        if let Some(held) = cx.ownership.holding() {
+            // Only a leading server that knows the whole log owns the VIP, and not as a survivor too.
+            debug_assert!(cx.leads() && cx.settings.role == Role::Server);
+            debug_assert!(held.epoch.0 == cx.raft.term && cx.raft.applied_term == cx.raft.term);
+            debug_assert!(!cx.survival.is_serving());
+        }
+        if let Some(handover) = &cx.term.handover {
+            // A handover gives up the VIP and the lease before anything else.
+            debug_assert!(cx.ownership.holding().is_none() && cx.term.grants.is_released());
+            debug_assert!(cx.leads() && handover.target() != cx.settings.me);
+        }
+        debug_assert!(!cx.silent.contains(&cx.settings.me));
+        // A node that does not answer for the VIP may be cut off itself, and blames no server.
+        debug_assert!(cx.answers_for_vip() || self.evidence.failing().is_empty());
+    }
+
+    fn handle(&mut self, now: Instant, wall: Timestamp, event: Event) -> Vec<Action> {
         let mut actions = Vec::new();
         self.inputs.wall = wall;
         self.survival.on_step(now);

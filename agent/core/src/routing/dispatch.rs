@@ -67,26 +67,39 @@ pub struct Dispatch {
     asked: Option<ServerId>,
     /// The server on which the session holds a slot.
     slot: Option<ServerId>,
-    /// The client is tied to the current server by a binding or its hash.
-    belongs: bool,
+    tie: Tie,
     /// The algorithm chose the current server, not a binding, a pin or a retry.
     balanced: bool,
-    /// The client's sticky server is unavailable for a reason other than its health. The session is
-    /// diverted and the binding is unchanged.
-    diverted: bool,
     /// The sticky server that this session could not use, although the binding stays: local ports
     /// ran out, or its UDP port is closed.
     set_aside: Option<ServerId>,
     diversion: retry::Diversion,
-    /// The binding moves to the current server if the connect succeeds.
-    moves: bool,
-    /// The session is connected to the server of its slot.
-    is_connected: bool,
+    binding_move: BindingMove,
     /// The server to which the client's binding led at the last choice.
     followed: Option<ServerId>,
     /// Only a server with a worse liveness makes the session choose again.
     noticed: Liveness,
     abandoned: Vec<ServerId>,
+}
+
+/// The client's relation to the current server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Tie {
+    /// Any server would do.
+    Free,
+    /// A binding, a pin or its hash ties the client to this server.
+    Belongs,
+    /// Its sticky server is unavailable for a reason other than its health, so the binding stays.
+    Diverted,
+}
+
+/// The progress of a move of the client's binding to the current server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum BindingMove {
+    None,
+    AwaitsConnect,
+    /// The session is connected to the server of its slot, and must not connect again after it binds.
+    Connected,
 }
 
 /// The result that the session waits for. Servers are indexes into the route's backend.
@@ -122,13 +135,11 @@ impl Dispatch {
             retried: 0,
             asked: None,
             slot: None,
-            belongs: false,
+            tie: Tie::Free,
             balanced: false,
-            diverted: false,
             set_aside: None,
             diversion: retry::Diversion::Untried,
-            moves: false,
-            is_connected: false,
+            binding_move: BindingMove::None,
             followed: None,
             noticed: Liveness::Suspect,
             abandoned: Vec::new(),
@@ -177,7 +188,11 @@ impl Dispatch {
             (Phase::Queued(_) | Phase::QueuedForAny, H::QueueTimeout) => {
                 Step::GiveUp(CloseReason::QueueTimeout)
             }
-            (Phase::Connecting(i), H::Connected) if self.moves => self.move_binding(i, ctx),
+            (Phase::Connecting(i), H::Connected)
+                if self.binding_move == BindingMove::AwaitsConnect =>
+            {
+                self.move_binding(i, ctx)
+            }
             (Phase::Connecting(_), H::Connected) if self.has_left(self.slot, ctx) => {
                 self.choose(ctx)
             }
@@ -191,7 +206,7 @@ impl Dispatch {
             _ => Step::GiveUp(CloseReason::Internal),
         };
         debug_assert!(step != Step::GiveUp(CloseReason::Internal), "{result:?}");
-        match step {
+        let step = match step {
             // Connecting to the frontend's own address would loop forever.
             Step::Connect { address, .. }
                 if address == self.local || self.is_agent_port(address, ctx) =>
@@ -216,7 +231,32 @@ impl Dispatch {
                 CloseReason::ConnectFailed | CloseReason::QueueFull | CloseReason::QueueTimeout,
             ) => self.undo_diversion().unwrap_or(step),
             step => step,
+        };
+        self.check_invariants();
+        step
+    }
+
+    /// States what holds after each step. The tests and the simulation check it.
+    fn check_invariants(&self) {
+        match self.phase {
+            // A session that held one slot while it waited for another could deadlock.
+            Phase::Reserving(_) | Phase::Queued(_) | Phase::QueuedForAny => {
+                debug_assert_eq!(self.slot, None)
+            }
+            // Every connection counts towards its server's `maxconn`.
+            Phase::Connecting(i) | Phase::Committing(i) | Phase::Unproven(i) => {
+                debug_assert_eq!(self.slot, self.server(i).map(|s| s.id))
+            }
+            Phase::Settling(..) | Phase::Refreshing(_) => debug_assert!(self.asked.is_some()),
+            // A diverted session leaves the binding alone, and any other moves it only once connected.
+            Phase::Binding(..) => {
+                debug_assert_ne!(self.tie, Tie::Diverted);
+                debug_assert_ne!(self.binding_move, BindingMove::AwaitsConnect);
+            }
+            Phase::New | Phase::Pausing | Phase::Over => {}
         }
+        // A UDP connect proves nothing.
+        debug_assert!(self.protocol == Protocol::Tcp || self.binding_move == BindingMove::None);
     }
 
     /// Agents listen only on TCP.
@@ -266,7 +306,8 @@ impl Dispatch {
         let Some((frontend, backend)) = frontend.zip(backend) else {
             return Step::GiveUp(CloseReason::NoFrontend);
         };
-        (self.slot, self.moves, self.is_connected) = (None, false, false);
+        self.slot = None;
+        self.binding_move = BindingMove::None;
         self.route = Some(Route::of(frontend, backend.clone()));
         let again = again.and_then(|again| {
             let same = |s: &ServerView| s.id == again && s.accepts(ClientKind::Bound);
@@ -280,25 +321,29 @@ impl Dispatch {
         let i = match picked {
             Pick::Sticky(i) | Pick::Balanced(i) | Pick::Wait(i) => i,
             Pick::WaitForAny => {
-                (self.belongs, self.diverted) = (false, own.is_some());
+                self.tie = own.map_or(Tie::Free, |_| Tie::Diverted);
                 return self.wait_for_any();
             }
             Pick::Nothing => return Step::GiveUp(self.failure_reason()),
         };
         if self.is_pinned() {
             // A pinned client needs no binding.
-            (self.belongs, self.balanced, self.diverted) = (true, false, false);
+            self.tie = Tie::Belongs;
+            self.balanced = false;
             return self.wait(i);
         }
         let is_own = own.is_some_and(|own| own.id == backend.servers[i].id);
-        self.diverted = own.is_some() && !is_own;
         self.followed = own.filter(|_| is_own).map(|own| own.id);
         self.balanced &= !is_own;
-        self.belongs = is_own || (backend.balance.is_by_hash() && own.is_none());
+        self.tie = match own {
+            Some(_) if !is_own => Tie::Diverted,
+            None if !backend.balance.is_by_hash() => Tie::Free,
+            _ => Tie::Belongs,
+        };
         let server = &backend.servers[i];
         // Another worker may take the last slot after the choice. The loser must choose again while
         // no binding ties it to the full server.
-        if picked == Pick::Balanced(i) && !self.belongs && server.maxconn > 0 {
+        if picked == Pick::Balanced(i) && self.tie != Tie::Belongs && server.maxconn > 0 {
             self.phase = Phase::Reserving(i);
             return Step::Reserve(server.id);
         }
@@ -310,11 +355,11 @@ impl Dispatch {
     /// A pending binding may name another server than the view does. Sessions may already rely on
     /// it, and it applies once committed, so the binder decides.
     fn go_to(&mut self, i: usize, is_bound: bool, ctx: &DispatchContext<'_>) -> Step {
-        if self.diverted {
+        if self.tie == Tie::Diverted {
             return self.wait(i);
         }
         if !is_bound && self.protocol == Protocol::Tcp && self.has_binding(ctx) {
-            self.moves = true;
+            self.binding_move = BindingMove::AwaitsConnect;
             return self.wait(i);
         }
         if !is_bound || self.is_under_way(ctx) {
@@ -339,7 +384,7 @@ impl Dispatch {
     /// Moves the binding to server `i`, which has accepted the connection. Meanwhile another session
     /// may have moved the client, or its server may have recovered. That server takes precedence.
     fn move_binding(&mut self, i: usize, ctx: &mut DispatchContext<'_>) -> Step {
-        (self.moves, self.is_connected) = (false, true);
+        self.binding_move = BindingMove::Connected;
         let current = self.slot.and_then(|id| ctx.view.routes.server(id));
         let takes_client = current.is_some_and(|(backend, server)| {
             // `pick` also follows a binding to the same host in another backend.
@@ -427,7 +472,7 @@ impl Dispatch {
             return Step::GiveUp(CloseReason::NoServer);
         }
         if self.slot == Some(server.id) {
-            return if self.is_connected {
+            return if self.binding_move == BindingMove::Connected {
                 self.connected(i)
             } else {
                 self.connect(i)
@@ -438,7 +483,11 @@ impl Dispatch {
             longest: backend.maxqueue,
             within: backend.queue_timeout,
         };
-        (self.phase, self.slot, self.is_connected) = (Phase::Queued(i), None, false);
+        self.phase = Phase::Queued(i);
+        self.slot = None;
+        if self.binding_move == BindingMove::Connected {
+            self.binding_move = BindingMove::None;
+        }
         Step::Wait(line)
     }
 
@@ -573,7 +622,7 @@ impl Dispatch {
     /// Continues towards server `i` after the wait for an earlier binding.
     fn settled(&mut self, i: usize, round: u8, ctx: &mut DispatchContext<'_>) -> Step {
         let earlier = self.asked.take();
-        if self.protocol == Protocol::Tcp && !self.is_connected {
+        if self.protocol == Protocol::Tcp && self.binding_move != BindingMove::Connected {
             // The choice of `i` predates the earlier binding, which moves only after a connect.
             let key = self.backend().and_then(|b| b.stick_key(self.client));
             let committed = key.and_then(|key| ctx.view.stick.get(&key, ctx.now));
@@ -583,7 +632,7 @@ impl Dispatch {
             // The view can lag behind the commit. A later round replaces only a binding that this
             // session has not followed.
             if round == 0 {
-                self.moves = true;
+                self.binding_move = BindingMove::AwaitsConnect;
                 return self.wait(i);
             }
         }
@@ -718,7 +767,7 @@ impl Dispatch {
                     && own.is_none_or(|own| self.is_avoided(own))
                     // A client diverted from a suspect server chooses again once that server is
                     // down.
-                    && (!self.diverted || own.is_some())
+                    && (self.tie != Tie::Diverted || own.is_some())
             }),
         }
     }
@@ -755,11 +804,12 @@ impl Dispatch {
         }
         self.slot = Some(server);
         let own = self.sticky_server(ctx.view, ctx.now);
-        match own.filter(|own| !(self.diverted && self.is_avoided(own))) {
+        match own.filter(|own| !(self.tie == Tie::Diverted && self.is_avoided(own))) {
             None => self.go_to(i, false, ctx),
             Some(own) if own.id == server => {
                 self.followed = Some(server);
-                (self.belongs, self.balanced, self.diverted) = (true, false, false);
+                self.tie = Tie::Belongs;
+                self.balanced = false;
                 self.go_to(i, true, ctx)
             }
             Some(_) => self.choose(ctx),

@@ -7,7 +7,7 @@
 //! at once. If no other server takes the session, it returns and has the retries that it would have
 //! had without that report.
 
-use super::{AskAgent, Dispatch, DispatchContext, Phase, Step, StepResult};
+use super::{AskAgent, Dispatch, DispatchContext, Phase, Step, StepResult, Tie};
 use crate::base::id::ServerId;
 use crate::model::Protocol;
 use crate::routing::close::CloseReason;
@@ -63,7 +63,10 @@ impl Dispatch {
             Diversion::From { .. } => true,
             Diversion::Undone => false,
         };
-        match (may_leave, self.belongs && !self.is_port_overdue(server)) {
+        match (
+            may_leave,
+            self.tie == Tie::Belongs && !self.is_port_overdue(server),
+        ) {
             (false, _) => AskAgent::Never,
             (true, false) => AskAgent::IfSlow,
             (true, true) => AskAgent::IfSlowOrRefused,
@@ -159,7 +162,8 @@ impl Dispatch {
         let serves = found.is_some_and(|(_, s)| s.accepts(ClientKind::Bound));
         let is_stopped = how == StepResult::NotListening || is_overdue;
         let is_closed = by_udp || is_stopped;
-        let leaves = self.retried == retries || !self.belongs || !serves || no_port || is_closed;
+        let leaves =
+            self.retried == retries || self.tie != Tie::Belongs || !serves || no_port || is_closed;
         if redispatch && leaves && others {
             if is_stopped && self.diversion == Diversion::Untried {
                 self.diversion = Diversion::From {
@@ -168,7 +172,7 @@ impl Dispatch {
                     failed: self.failed.len(),
                 };
             }
-            let stays_bound = no_port || (by_udp && self.belongs);
+            let stays_bound = no_port || (by_udp && self.tie == Tie::Belongs);
             self.set_aside = self.set_aside.or(Some(id).filter(|_| stays_bound));
             self.failed.push(id);
             return self.choose(ctx);

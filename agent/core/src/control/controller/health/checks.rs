@@ -72,7 +72,7 @@ impl Checks {
         };
         if self.follows_checks {
             for (id, watched) in &mut self.watched {
-                if watched.up && !facts.in_maintenance(*id) {
+                if watched.verdict.is_up() && !facts.in_maintenance(*id) {
                     watched.here.settle(true);
                 }
             }
@@ -100,35 +100,22 @@ impl Checks {
             let first = now + START_SPREAD * (i % 32) as u32;
             let before = self.watched.remove(&place.id);
             let before = before.filter(|before| before.on == place.node_id());
+            // Part of a warm-up may have passed under the previous VIP owner.
+            let warmup = place.server.warmup;
+            let warm_at = now + warmup.saturating_sub(learned.age(now, place.id));
             let known = match (&before, facts.health.get(&place.id)) {
-                (Some(before), _) => Some(KnownHealth {
-                    up: before.up,
-                    warms: before.warms,
-                }),
-                (None, Some(stored)) => Some(KnownHealth {
-                    up: stored.up,
-                    warms: stored.warms,
-                }),
-                (None, None) if self.unchecked.contains(&place.id) => Some(KnownHealth {
-                    up: true,
-                    warms: false,
-                }),
-                (None, None) => None,
+                (Some(old), _) if old.warmup == warmup || !old.verdict.warms() => Some(old.verdict),
+                (Some(_), _) => Some(HealthVerdict::WarmsUntil(warm_at)),
+                (None, Some(stored)) if stored.warms => Some(HealthVerdict::WarmsUntil(warm_at)),
+                (None, Some(stored)) => Some(HealthVerdict::of(stored.up)),
+                (None, None) => self.unchecked.get(&place.id).map(|_| HealthVerdict::Up),
             };
             let mut new = checked_server(&place, check, known, first);
-            if new.warms {
-                // Part of the warm-up passed under the previous VIP owner.
-                let left = new.warmup.saturating_sub(learned.age(now, place.id));
-                new.warm_at = Some(now + left);
-            }
             if let Some(before) = before {
                 // The last verdict may not be committed yet.
                 new.proposal = before.proposal;
                 new.changed_at = before.changed_at;
                 new.follows_maintenance = before.follows_maintenance;
-                if new.warmup == before.warmup {
-                    new.warm_at = before.warm_at;
-                }
             }
             self.watched.insert(place.id, new);
         }
@@ -141,7 +128,7 @@ impl Checks {
 
     /// Updates the warm-up of servers that have entered or left maintenance.
     pub fn follow_maintenance(&mut self, now: Instant, facts: &Facts) -> Vec<HealthChange> {
-        let concerned = |w: &CheckedServer| !w.warmup.is_zero() && (w.up || w.warms);
+        let concerned = |w: &CheckedServer| !w.warmup.is_zero() && w.verdict != HealthVerdict::Down;
         let warming = self.watched.iter_mut().filter(|(_, w)| concerned(w));
         let changes = warming.filter_map(|(id, watched)| watched.evaluate(now, *id, facts));
         changes.collect()
@@ -160,7 +147,7 @@ impl Checks {
             if watched.wanted_at().is_none_or(|at| at > now) {
                 continue;
             }
-            if watched.warm_at.is_some_and(|at| at <= now) {
+            if watched.verdict.warm_at().is_some_and(|at| at <= now) {
                 propose_health(watched.evaluate(now, *id, facts), actions);
             }
             if facts.in_maintenance(*id) {
@@ -360,19 +347,22 @@ impl Checks {
     }
 
     pub fn is_up(&self, server: ServerId) -> bool {
-        self.watched.get(&server).is_some_and(|w| w.up)
+        self.watched.get(&server).is_some_and(|w| w.verdict.is_up())
     }
 
     /// Whether each checked server is up.
     pub fn up_by_server(&self) -> BTreeMap<ServerId, bool> {
-        self.watched.iter().map(|(id, w)| (*id, w.up)).collect()
+        self.watched
+            .iter()
+            .map(|(id, w)| (*id, w.verdict.is_up()))
+            .collect()
     }
 
     /// The servers that are down only because they are warming up.
     pub fn warming(&self) -> BTreeSet<ServerId> {
         self.watched
             .iter()
-            .filter(|(_, w)| w.warms)
+            .filter(|(_, w)| w.verdict.warms())
             .map(|(id, _)| *id)
             .collect()
     }
@@ -480,14 +470,10 @@ struct CheckedServer {
     checked_at: Instant,
     /// The server's node. If the server moves, all earlier results are discarded.
     on: Option<NodeId>,
-    /// The last verdict. With `warms`, the server is down only because it is warming up.
-    up: bool,
-    warms: bool,
+    verdict: HealthVerdict,
     changed_at: Option<Instant>,
     proposal: Proposal,
     warmup: Duration,
-    /// End of the warm-up, during which the server stays down although its checks pass.
-    warm_at: Option<Instant>,
     warmth: Option<Warmth>,
     /// The warm-up follows maintenance, which the server's agent may have been too slow to see.
     follows_maintenance: bool,
@@ -517,7 +503,10 @@ impl CheckedServer {
     fn wanted_at(&self) -> Option<Instant> {
         let look = self.scheduled.then(|| self.here.next_deadline());
         let agent = self.agent.as_ref().map(|a| a.deadline.unwrap_or(a.due));
-        [look, agent, self.warm_at].into_iter().flatten().min()
+        [look, agent, self.verdict.warm_at()]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// Re-evaluates the server and returns the change to propose, if any.
@@ -530,10 +519,8 @@ impl CheckedServer {
         let has_warmup = !self.warmup.is_zero();
         HealthEvidence {
             passes: self.here.health().is_up() && !matches!(self.node, NodeVerdict::Down(_)),
-            was_up: self.up,
-            was_warming: self.warms,
+            last: self.verdict,
             warmup: self.warmup,
-            warm_at: self.warm_at,
             // Version 1 has no event for a server that fails to return from maintenance.
             may_restart_unseen: has_warmup
                 && facts.active_version.0 >= 2
@@ -547,7 +534,9 @@ impl CheckedServer {
 
     /// Whether the replicated state lacks the last verdict, although it was proposed some time ago.
     fn is_verdict_lost(&self, now: Instant, server: ServerId, facts: &Facts) -> bool {
-        let is_stored = |stored: &HealthRecord| stored.up == self.up && stored.warms == self.warms;
+        let is_stored = |stored: &HealthRecord| {
+            stored.up == self.verdict.is_up() && stored.warms == self.verdict.warms()
+        };
         self.proposal.is_overdue(now) && !facts.health.get(&server).is_some_and(is_stored)
     }
 
@@ -559,21 +548,16 @@ impl CheckedServer {
         verdict: HealthVerdict,
         facts: &Facts,
     ) -> Option<HealthChange> {
-        self.warm_at = match verdict {
-            HealthVerdict::WarmsUntil(end) => Some(end),
-            _ => None,
-        };
-        let up = verdict == HealthVerdict::Up;
-        let warms = self.warm_at.is_some() || verdict == HealthVerdict::WarmsAfterMaintenance;
+        let last = std::mem::replace(&mut self.verdict, verdict);
+        let up = verdict.is_up();
+        let warms = verdict.warms();
         self.follows_maintenance &= !up;
         self.follows_maintenance |= verdict == HealthVerdict::WarmsAfterMaintenance;
-        if up != self.up {
+        if up != last.is_up() {
             self.changed_at = Some(now);
-        } else if warms == self.warms && !self.is_verdict_lost(now, server, facts) {
+        } else if warms == last.warms() && !self.is_verdict_lost(now, server, facts) {
             return None;
         }
-        self.up = up;
-        self.warms = warms;
         self.proposal.record(now, ());
         let why = if verdict == HealthVerdict::WarmsAfterMaintenance {
             HealthReason {
@@ -659,21 +643,14 @@ impl CheckedServer {
     }
 }
 
-/// The verdict from which a server's checks start.
-#[derive(Clone, Copy)]
-struct KnownHealth {
-    up: bool,
-    warms: bool,
-}
-
 fn checked_server(
     place: &Placement<'_>,
     check: &Check,
-    known: Option<KnownHealth>,
+    known: Option<HealthVerdict>,
     first: Instant,
 ) -> CheckedServer {
     // A server that is warming up passes its checks.
-    let passes = known.map(|h| h.up || h.warms);
+    let passes = known.map(|verdict| verdict != HealthVerdict::Down);
     let seed = u64::from(place.id.0);
     let init = place.server.init_state;
     let scheduled = check.seen_by.counts(ProbeOrigin::Owner)
@@ -695,12 +672,10 @@ fn checked_server(
             }),
             _ => NodeVerdict::Nothing,
         },
-        up: known.map_or(init.is_up(), |h| h.up),
-        warms: known.is_some_and(|h| h.warms),
+        verdict: known.unwrap_or(HealthVerdict::of(init.is_up())),
         changed_at: None,
         proposal: Proposal::default(),
         warmup: place.server.warmup,
-        warm_at: None,
         warmth: None,
         follows_maintenance: false,
         checked_from: None,

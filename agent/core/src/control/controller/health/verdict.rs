@@ -12,12 +12,9 @@ const AWAITS_REPORT: Duration = Duration::from_secs(1);
 pub struct HealthEvidence {
     /// No observer that counts finds the server down, after `rise` and `fall`.
     pub passes: bool,
-    pub was_up: bool,
-    pub was_warming: bool,
+    pub last: HealthVerdict,
     /// The configured length of a warm-up, or zero.
     pub warmup: Duration,
-    /// The end of the running warm-up.
-    pub warm_at: Option<Instant>,
     /// The server has a warm-up and is in maintenance, where no check would see a restart.
     pub may_restart_unseen: bool,
     pub is_forced_up: bool,
@@ -35,10 +32,31 @@ pub enum HealthVerdict {
     WarmsAfterMaintenance,
 }
 
+impl HealthVerdict {
+    pub const fn of(is_up: bool) -> Self {
+        if is_up { Self::Up } else { Self::Down }
+    }
+
+    pub const fn is_up(self) -> bool {
+        matches!(self, Self::Up)
+    }
+
+    pub const fn warms(self) -> bool {
+        !matches!(self, Self::Up | Self::Down)
+    }
+
+    pub const fn warm_at(self) -> Option<Instant> {
+        match self {
+            Self::WarmsUntil(end) => Some(end),
+            _ => None,
+        }
+    }
+}
+
 impl HealthEvidence {
     pub fn verdict(&self, now: Instant) -> HealthVerdict {
         // A server that was down keeps its reason, and warms up anyway once it passes.
-        if self.may_restart_unseen && (self.was_up || self.was_warming) {
+        if self.may_restart_unseen && self.last != HealthVerdict::Down {
             return HealthVerdict::WarmsAfterMaintenance;
         }
         if !self.passes {
@@ -48,11 +66,11 @@ impl HealthEvidence {
         if self.is_forced_up || self.warmup.is_zero() {
             return HealthVerdict::Up;
         }
-        let end = self.warm_at.unwrap_or(now + self.warmup);
+        let end = self.last.warm_at().unwrap_or(now + self.warmup);
         match self.warmth {
             Some(Warmth::Warm) => HealthVerdict::Up,
             Some(Warmth::Restarted) => HealthVerdict::WarmsUntil(end.max(now + AWAITS_REPORT)),
-            None if !self.was_up && now < end => HealthVerdict::WarmsUntil(end),
+            None if !self.last.is_up() && now < end => HealthVerdict::WarmsUntil(end),
             None => HealthVerdict::Up,
         }
     }
@@ -95,13 +113,8 @@ mod tests {
         ] {
             let evidence = HealthEvidence {
                 passes: facts.contains("passes"),
-                was_up: before == Up,
-                was_warming: !matches!(before, Up | Down),
+                last: before,
                 warmup: Duration::from_secs(warmup),
-                warm_at: match before {
-                    WarmsUntil(end) => Some(end),
-                    _ => None,
-                },
                 may_restart_unseen: facts.contains("maintenance"),
                 is_forced_up: facts.contains("forced"),
                 warmth: (facts.contains("warm").then_some(Warmth::Warm))

@@ -51,11 +51,16 @@ impl Checks {
             report.is_blocked = watched.on != self.me
                 && passed_since.is_some_and(|since| since < watched.checked_at);
         }
-        report.warm_at = watched.warm_at;
+        report.warm_at = watched.verdict.warm_at();
         if report.warm_at.is_some() {
             report.status = "DOWN (warmup)".to_owned();
         } else if watched.node == NodeVerdict::Up && !watched.scheduled {
-            report.status = if watched.up { "UP" } else { "DOWN" }.to_owned();
+            report.status = if watched.verdict.is_up() {
+                "UP"
+            } else {
+                "DOWN"
+            }
+            .to_owned();
             report.last = "reported by its node".to_owned();
         }
         Some(report)

@@ -1,6 +1,6 @@
 //! Brings a survivor's verdicts into the Raft log, whether it becomes the leader or yields to one.
 
-use super::{CHANGES_MAX, Checks, propose_health};
+use super::{CHANGES_MAX, Checks, HealthVerdict, propose_health};
 use crate::base::id::ServerId;
 use crate::base::time::Instant;
 use crate::control::controller::{Action, SurvivorVerdict};
@@ -17,7 +17,7 @@ impl Checks {
                 .health
                 .get(id)
                 .map_or((true, false), |h| (h.up, h.warms));
-            if stored != (watched.up, watched.warms) {
+            if stored != (watched.verdict.is_up(), watched.verdict.warms()) {
                 watched.proposal.record(Instant::ZERO, ());
             }
         }
@@ -31,11 +31,7 @@ impl Checks {
             .iter()
             .filter(|(_, w)| w.scheduled && w.here.last().is_some());
         probed
-            .map(|(id, watched)| match (watched.up, watched.warms) {
-                (true, _) => (*id, SurvivorVerdict::Up),
-                (false, true) => (*id, SurvivorVerdict::Warming),
-                (false, false) => (*id, SurvivorVerdict::Down),
-            })
+            .map(|(id, watched)| (*id, shared(watched.verdict)))
             .collect()
     }
 
@@ -48,23 +44,22 @@ impl Checks {
     ) {
         let mut changes = Vec::new();
         for (&server, &verdict) in verdicts {
-            let (up, warms) = (
-                verdict == SurvivorVerdict::Up,
-                verdict == SurvivorVerdict::Warming,
-            );
             let Some(watched) = self.watched.get_mut(&server) else {
                 continue;
             };
-            if watched.scheduled && (watched.up, watched.warms) != (up, warms) {
-                watched.here.settle(up || warms);
-                (watched.up, watched.warms, watched.warmth) = (up, warms, None);
-                watched.warm_at = warms.then(|| now + watched.warmup);
+            if watched.scheduled && shared(watched.verdict) != verdict {
+                watched.here.settle(verdict != SurvivorVerdict::Down);
+                watched.warmth = None;
+                watched.verdict = match verdict {
+                    SurvivorVerdict::Warming => HealthVerdict::WarmsUntil(now + watched.warmup),
+                    _ => HealthVerdict::of(verdict == SurvivorVerdict::Up),
+                };
                 watched.proposal.record(now, ());
                 let why = HealthReason::from_text("checked by the survivor");
                 changes.push(HealthChange {
                     server,
-                    up,
-                    warms,
+                    up: watched.verdict.is_up(),
+                    warms: watched.verdict.warms(),
                     why,
                 });
             }
@@ -72,5 +67,13 @@ impl Checks {
         for changes in changes.chunks(CHANGES_MAX) {
             propose_health(changes.iter().cloned(), actions);
         }
+    }
+}
+
+const fn shared(verdict: HealthVerdict) -> SurvivorVerdict {
+    match verdict {
+        HealthVerdict::Up => SurvivorVerdict::Up,
+        HealthVerdict::Down => SurvivorVerdict::Down,
+        _ => SurvivorVerdict::Warming,
     }
 }
