@@ -115,6 +115,18 @@ pub fn format_duration(duration: Duration) -> String {
     }
 }
 
+/// Defines a wait of `seconds` for mechanisms that run one after the other. A constant that is too
+/// short for them fails the build.
+pub(crate) const fn outlasting(seconds: u64, mut awaited: &[Duration]) -> Duration {
+    let mut total = 0;
+    while let [first, rest @ ..] = awaited {
+        total += first.as_millis() as u64;
+        awaited = rest;
+    }
+    assert!(seconds * 1000 > total, "the wait is too short");
+    Duration::from_secs(seconds)
+}
+
 /// The pause between two scans of `items` servers. Scanning after each of their events would cost
 /// quadratic time. Few servers need no pause, and 4096 get 16 ms.
 pub(crate) const fn scan_pause(items: usize) -> Duration {

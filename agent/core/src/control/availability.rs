@@ -22,6 +22,8 @@ use std::time::Duration;
 
 /// An outage without a verdict becomes a condition after this time, which outlasts a quick restart.
 pub const CRITICAL_AFTER: Duration = Duration::from_secs(10);
+/// With a longer interval between checks, one lost reply would become critical, so it is repeated.
+pub(super) const REPEAT_ABOVE: Duration = CRITICAL_AFTER.checked_div(2).expect("not zero");
 
 /// Which servers serve their clients at one moment. Only a node that answers for the VIP knows of
 /// failures.

@@ -19,7 +19,7 @@ pub use finishing::{FinishEnd, Finishing};
 pub use ledger::{Ledger, PassedConnection, PassedConnections};
 
 use crate::base::id::ServerId;
-use crate::base::time::Timestamp;
+use crate::base::time::{Timestamp, outlasting};
 use crate::base::version::RecordVersion;
 use crate::control::tickle::ClientConnection;
 use crate::model::{ClusterConfig, LocalPorts, OnMove};
@@ -34,15 +34,20 @@ pub const SINCE: RecordVersion = RecordVersion(5);
 /// The most connections that one move carries over. Jobs come first.
 pub const CARRIED_MAX: usize = 20_000;
 /// How long a former owner may send after it has last heard an owner.
-pub const PERMIT: Duration = Duration::from_secs(2);
+pub const PERMIT: Duration = outlasting(2, &[list_interval(CARRIED_MAX); 3]);
 /// How long the next owner withholds its resets while it lacks the former owner's list.
-pub const LIST_WAIT: Duration = Duration::from_secs(1);
+pub const LIST_WAIT: Duration = outlasting(1, &[list_interval(CARRIED_MAX)]);
 /// How long connections continue after a move, unless the node is draining for maintenance.
 pub const FINISH_MAX: Duration = Duration::from_secs(3600);
 
 /// The time between two lists. A long list is sent less often, which limits its cost.
-pub fn list_interval(connections: usize) -> Duration {
-    Duration::from_millis(250) + Duration::from_micros(20) * connections.min(CARRIED_MAX) as u32
+pub const fn list_interval(connections: usize) -> Duration {
+    let listed = if connections < CARRIED_MAX {
+        connections
+    } else {
+        CARRIED_MAX
+    };
+    Duration::from_micros(250_000 + 20 * listed as u64)
 }
 
 /// Why a planned move resets the open connections.

@@ -21,12 +21,13 @@ pub use crate::state::direct::direct_problem;
 pub use crate::state::events::condition::ConditionKind;
 pub use nodes::node_conditions;
 pub use survivors::serving_without_quorum;
+pub(crate) use tracker::RESTART;
 pub use tracker::{Change, Tracker, Viewpoint};
 
 use crate::base::id::NodeId;
-use crate::base::time::Timestamp;
+use crate::base::time::{Timestamp, outlasting};
 use crate::control::availability::Serving;
-use crate::control::controller::{FaultTolerance, NodeReport, ObstacleKind};
+use crate::control::controller::{FaultTolerance, NodeReport, ObstacleKind, STEADY_FOR};
 use crate::control::hooks::is_written_on;
 use crate::control::revert_guard::Confirmation;
 use crate::control::vip_probe::{RouteFault, VipVerdict};
@@ -44,7 +45,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// How long a node that has left maintenance may take to get its vote back.
-const VOTE_RETURNS_WITHIN: Duration = Duration::from_secs(30);
+const VOTE_RETURNS_WITHIN: Duration = outlasting(30, &[STEADY_FOR]);
 
 /// The subject of a `vip-unreachable` that the owner finds in its own routes, without a standby.
 const ROUTES: &str = "routes";

@@ -70,6 +70,7 @@ pub use membership::voters::{FaultTolerance, LagPolicy, VoterChangeRefusal};
 use membership::{campaign, timing};
 pub use owner::candidate::Urgency;
 use owner::disks;
+pub(crate) use owner::disks::QUORUM_GRACE;
 pub use owner::handover::HandoverReason;
 use owner::leader_history::LeaderHistory;
 pub use owner::ownership::OwnerState;

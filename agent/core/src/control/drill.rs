@@ -18,7 +18,7 @@
 //!            <--the same bytes--
 //! ```
 
-use crate::base::time::{Instant, Timestamp};
+use crate::base::time::{Instant, Timestamp, outlasting};
 use crate::base::version::RecordVersion;
 use crate::control::survivor::SegmentTiming;
 use crate::model::OnQuorumLoss;
@@ -31,7 +31,7 @@ pub const HOLD_REQUEST: &[u8; 16] = b"\0ha-agent probe\x05";
 /// Fills a jumbo frame, so that the new owner has to pass on packets of full size.
 pub const HOLD_BYTES: usize = 16 << 10;
 /// An observation that nobody collects ends after this long. `ha-cli` gives up on a step earlier.
-pub const WATCH_MAX: Duration = Duration::from_secs(180);
+pub const WATCH_MAX: Duration = outlasting(180, &[SUSPENSION_MAX, TRANSFER_TIMEOUT]);
 /// In each direction. It exceeds the buffers of both ends, so that their windows must reopen.
 pub const TRANSFER_BYTES: usize = 4 << 20;
 /// A divisor of [`TRANSFER_BYTES`].

@@ -30,6 +30,7 @@ use std::time::Duration;
 pub const SAMPLE_EVERY: Duration = Duration::from_secs(1);
 /// After a longer time without a sample, the agent was frozen and has observed nothing.
 const PAUSE_MIN: Duration = Duration::from_millis(2500);
+const _: () = assert!(PAUSE_MIN.as_millis() > 2 * SAMPLE_EVERY.as_millis());
 /// Clients do not notice a shorter handover, because the old owner passes their connections on.
 const SEAMLESS_HANDOVER: Duration = Duration::from_millis(500);
 /// Between two samples, a shorter time without a server is an ordinary change of servers.

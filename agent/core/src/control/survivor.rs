@@ -9,6 +9,7 @@ mod beacon;
 mod faults;
 mod paths;
 
+pub(crate) use arbiter::IDLE_INTERVAL;
 pub(crate) use arbiter::{Arbiter, Reaction};
 pub use beacon::{BeaconKind, SegmentRole, VipBeacon};
 pub use faults::SegmentFault;

@@ -1,6 +1,7 @@
 //! Schedules the checks that the virtual IPs follow on this node, and derives its eligibility.
 
 use crate::base::time::Instant;
+use crate::control::availability::REPEAT_ABOVE;
 use crate::model::check::{CheckResult, CheckRun, Probe};
 use crate::model::{Check, InitState, OnAllDown, VirtualIp};
 use serde::Serialize;
@@ -14,7 +15,6 @@ pub const NEVER_OWNS_VIP: &str = "it has vip = \"none\"";
 /// A failed check is repeated after this time, if `fastinter` exceeds [`REPEAT_ABOVE`]. One lost
 /// reply would otherwise make the status critical.
 const REPEAT_AFTER: Duration = Duration::from_secs(2);
-const REPEAT_ABOVE: Duration = Duration::from_secs(5);
 
 /// Why a node is ineligible, as far as that affects the choice of the VIP owner.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]

@@ -28,6 +28,7 @@ mod segment_watch;
 mod targets;
 
 pub use route::{RouteFault, RouteReport, is_probably_routed, is_route_unchecked, may_be_routed};
+pub(crate) use schedule::UNTIL_REPORTED;
 pub use schedule::{ProbeContext, ProbeOutcome, ProbeTarget, Schedule};
 pub use segment_watch::{SegmentRound, SegmentWatch};
 pub(crate) use targets::ALL_PORTS_VERSION;

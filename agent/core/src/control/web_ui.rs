@@ -1,7 +1,7 @@
 //! Decides where the web UI listens, what its CA may certify, and when its certificate is renewed.
 
 use crate::base::network::Network;
-use crate::base::time::Timestamp;
+use crate::base::time::{Timestamp, outlasting};
 use crate::model::{Backend, ClusterConfig, Frontend, LocalPorts, PortRange, Protocol, Server};
 use crate::state::Facts;
 use crate::state::web_ui::{WebAuthority, WebUiState};
@@ -12,7 +12,7 @@ use std::time::Duration;
 const DAY: u64 = 86_400;
 pub const AUTHORITY_LIFETIME: Duration = Duration::from_secs(3650 * DAY);
 pub const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(365 * DAY);
-const RENEW_BEFORE: Duration = Duration::from_secs(60 * DAY);
+const RENEW_BEFORE: Duration = outlasting(60 * DAY, &[WARN_BEFORE]);
 const CLOCK_SKEW_MAX: Duration = Duration::from_secs(3600);
 const WARN_BEFORE: Duration = Duration::from_secs(30 * DAY);
 

@@ -3,16 +3,13 @@
 use super::{CarriedList, CarriedSession, Connections, PERMIT, SessionOrder};
 use crate::base::id::NodeId;
 use crate::base::time::Instant;
+use crate::control::controller::PAUSED_AFTER;
 use crate::control::tickle::ClientConnection;
 use crate::routing::gate::PAUSE_MAX;
 use crate::routing::view::Routes;
 use crate::state::direct::Mac;
 use std::collections::BTreeMap;
 use std::time::Duration;
-
-/// A longer time between two calls of [`Ledger::expire`] means that this node was frozen. The others
-/// were not silent then.
-const STEP_MAX: Duration = Duration::from_millis(750);
 
 /// A connection whose packets the VIP owner passes to a former owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,7 +88,7 @@ impl Ledger {
     /// A node without the VIPs may itself be cut off, so it keeps a list for the whole pause.
     pub fn expire(&mut self, now: Instant, failover_timeout: Duration, owns_vip: bool) {
         self.former_owners.retain(|_, former| {
-            let step = now.saturating_since(former.counted_until).min(STEP_MAX);
+            let step = now.saturating_since(former.counted_until).min(PAUSED_AFTER);
             former.counted_until = now;
             if owns_vip || former.list.connections.is_empty() {
                 former.silent_for += step;

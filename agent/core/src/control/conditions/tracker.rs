@@ -8,8 +8,10 @@ mod survivors;
 
 use super::{Condition, ConditionKind};
 use crate::base::id::ServerId;
-use crate::base::time::{Instant, Timestamp};
+use crate::base::time::{Instant, Timestamp, outlasting};
 use crate::control::availability::port_of_subject;
+use crate::control::controller::QUORUM_GRACE;
+use crate::control::vip_probe::UNTIL_REPORTED;
 use crate::model::{Protocol, Severity};
 use crate::state::Facts;
 use crate::state::direct::any_problem;
@@ -23,9 +25,9 @@ use std::time::Duration;
 /// A condition is over once it has been absent for this long.
 const CLEAR_AFTER: Duration = Duration::from_secs(2);
 /// Longer than a restart of an agent. With the batching of notifications, an alert takes 12 s.
-const RESTART: Duration = Duration::from_secs(8);
+pub(crate) const RESTART: Duration = Duration::from_secs(8);
 /// Longer than an election with a split vote.
-const FAILOVER: Duration = Duration::from_secs(5);
+const FAILOVER: Duration = outlasting(5, &[QUORUM_GRACE]);
 /// For faults that a check has already confirmed.
 const CONFIRMED: Duration = Duration::from_secs(2);
 /// Longer than a restart of a mail server or of another receiver.
@@ -34,7 +36,7 @@ const RECEIVER_RESTART: Duration = Duration::from_secs(60);
 const SWITCHOVER: Duration = Duration::from_secs(60);
 /// A condition that stays below its announced severity for this long ends and begins again, so that
 /// a relapse is announced. A restarted standby needs less to rejoin a failing VIP probe.
-const EASED_AFTER: Duration = Duration::from_secs(15);
+const EASED_AFTER: Duration = outlasting(15, &UNTIL_REPORTED);
 /// Limit on the changes in one step. The others follow in the next.
 const CHANGES_MAX: usize = 16;
 

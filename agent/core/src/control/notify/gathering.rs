@@ -4,6 +4,8 @@
 use super::NotifyContext;
 use super::history::History;
 use super::ledger::stored_alerts;
+use crate::base::time::outlasting;
+use crate::control::conditions::RESTART;
 use crate::control::drill;
 use crate::model::{NotifyChannel, Severity};
 use crate::state::events::EventKind;
@@ -12,9 +14,9 @@ use crate::state::events::typed::TypedEvent;
 use std::time::Duration;
 
 /// By this time a failover's downtime is measured, and its cause is a condition.
-pub(super) const FAILOVER_WAIT: Duration = Duration::from_secs(10);
+pub(super) const FAILOVER_WAIT: Duration = outlasting(10, &[RESTART]);
 /// The same, if the leader has noticed a lost node late.
-const LOST_NODE_WAIT: Duration = Duration::from_secs(13);
+const LOST_NODE_WAIT: Duration = outlasting(13, &[FAILOVER_WAIT]);
 /// The servers that end an outage pass their checks at different moments.
 const OUTAGE_END_WAIT: Duration = Duration::from_secs(10);
 /// The application of a rebooted machine passes its checks later than its agent answers.

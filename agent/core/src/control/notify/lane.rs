@@ -11,7 +11,7 @@ use super::{
     CLAIM_TIMEOUT, DeliveryAttempt, NotifyAction, NotifyContext, Outgoing, Restriction, Route,
     gathering,
 };
-use crate::base::time::{Instant, Timestamp};
+use crate::base::time::{Instant, Timestamp, outlasting};
 use crate::model::{Destination, NotifyChannel, Rate, Severity};
 use crate::state::events::condition::{ConditionKind, ConditionNote};
 use crate::state::events::rating::{Rated, rated};
@@ -23,18 +23,18 @@ use std::time::Duration;
 /// Related events share a message, which waits until no event has arrived for this long.
 const BATCH_QUIET: Duration = Duration::from_secs(2);
 /// Upper bound on that wait.
-const BATCH_WAIT_MAX: Duration = Duration::from_secs(10);
+const BATCH_WAIT_MAX: Duration = outlasting(10, &[BATCH_QUIET]);
 /// Urgent events overtake a message that has been under way for this long.
 const OVERTAKE_AFTER: Duration = Duration::from_secs(2);
 /// An urgent change of a condition waits this long for a former leader's message.
-const IN_FLIGHT_MAX: Duration = Duration::from_secs(30);
+const IN_FLIGHT_MAX: Duration = outlasting(30, &[super::ATTEMPT_TIMEOUT]);
 /// No further events overtake while this many are under way.
 const AHEAD_MAX: usize = 16;
 /// The replicated cursor advances past filtered events only once there are this many.
 const SKIP_BATCH: u64 = 500;
 /// Events count again this long after a drill's last step, because a lock that expires leaves no
 /// event that would end the drill.
-const DRILL_STEP_MAX: Duration = Duration::from_secs(300);
+const DRILL_STEP_MAX: Duration = outlasting(300, &[crate::control::drill::WATCH_MAX]);
 /// Limit on the lines in one syslog batch.
 const LINES_MAX: usize = 200;
 

@@ -25,7 +25,7 @@ use stale_replies::StaleReplies;
 use std::time::Duration;
 
 /// How often a node in a healthy cluster checks that it could become a survivor.
-const IDLE_INTERVAL: Duration = Duration::from_secs(5);
+pub(crate) const IDLE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// What a beacon requires of this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -33,6 +33,9 @@ const RULES_INSTALLED_AFTER: Duration = Duration::from_secs(2);
 const PORTS_PER_ROUND: usize = 3;
 /// A port is reported once it has failed repeatedly for this long.
 const FAILING_FOR: Duration = Duration::from_millis(1900);
+const _: () = assert!(super::SERVED_FOR.as_millis() < FAILING_FOR.as_millis());
+/// What passes before a standby reports a port that has begun to fail.
+pub(crate) const UNTIL_REPORTED: [Duration; 3] = [ROUND_INTERVAL, super::STEP_TIMEOUT, FAILING_FOR];
 /// A node that has never reached a virtual IP slows down after this many attempts.
 const FIRST_ATTEMPTS: u32 = 5;
 /// It then tries once in this many turns.

@@ -1,8 +1,8 @@
 //! Collects one node's evidence about its segment, in the rounds of the VIP probe.
 
-use super::{ClientPath, ProbeFailure, ProbeFault};
+use super::{ClientPath, ProbeFailure, ProbeFault, UNTIL_REPORTED};
 use crate::base::id::NodeId;
-use crate::base::time::Instant;
+use crate::base::time::{Instant, outlasting};
 use crate::base::version::RecordVersion;
 use crate::control::vip_segment::{SegmentReport, has_address_in, is_listed_in, subnet};
 use crate::state::Facts;
@@ -16,7 +16,7 @@ const FIRST_VERSION: RecordVersion = RecordVersion(5);
 /// also span [`STEADY_FOR`].
 const MISSES_MAX: u32 = 4;
 /// Longer than a standby needs to report a failed probe.
-const STEADY_FOR: Duration = Duration::from_secs(8);
+const STEADY_FOR: Duration = outlasting(8, &UNTIL_REPORTED);
 
 /// What a node has seen since its last round.
 #[derive(Clone, Copy, Debug, Default)]

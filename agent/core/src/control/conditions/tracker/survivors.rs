@@ -1,20 +1,21 @@
 //! The alerts that differ with `on_quorum_loss = "serve"`.
 
 use super::{CLEAR_AFTER, Change, Tracker, Viewpoint, beginning, eased_text, end, end_text};
-use crate::base::time::Instant;
+use crate::base::time::{Instant, outlasting};
+use crate::control::availability::CRITICAL_AFTER;
 use crate::control::conditions::ConditionKind;
-use crate::control::survivor::SegmentTiming;
+use crate::control::survivor::{IDLE_INTERVAL, SegmentTiming};
 use crate::model::Severity;
 use crate::state::Facts;
 use crate::state::events::rating::open_conditions;
 use std::time::Duration;
 
 /// A node that does not own the VIP needs three idle rounds to find that no host answers it.
-const CUT_OFF_KNOWN_WITHIN: Duration = Duration::from_secs(20);
+const CUT_OFF_KNOWN_WITHIN: Duration = outlasting(20, &[IDLE_INTERVAL; 3]);
 /// Time for a new owner to find and record an outage that persists.
-const OUTAGE_KNOWN_WITHIN: Duration = Duration::from_secs(15);
+const OUTAGE_KNOWN_WITHIN: Duration = outlasting(15, &[CRITICAL_AFTER, super::CONFIRMED]);
 /// A leader that stays cut off for this long tries to page, in case nobody serves.
-const CUT_OFF_PAGES_AFTER: Duration = Duration::from_secs(120);
+const CUT_OFF_PAGES_AFTER: Duration = outlasting(120, &[CUT_OFF_KNOWN_WITHIN]);
 
 impl Tracker {
     /// The outages that this node announced itself and has not yet ended, one on each line.

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 /// An agent without a log cannot follow an election, so it exits this long after it has lost quorum.
 /// That outlasts a short pause, and precedes the alert about the quorum.
-const QUORUM_GRACE: Duration = Duration::from_secs(4);
+pub(crate) const QUORUM_GRACE: Duration = Duration::from_secs(4);
 
 /// Shared storage fails on all nodes at once, and the others need this long to report that.
 const REPORTED_WITHIN: Duration = Duration::from_secs(3);

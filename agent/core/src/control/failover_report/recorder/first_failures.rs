@@ -12,7 +12,7 @@ use std::time::Duration;
 /// Limit on the tracked failing servers, equal to the size limit of a backend.
 const FAILING_MAX: usize = 4096;
 /// Longer than the interval of lease replies and of a suspect's probes, with any timing.
-const SILENCE_MAX: Duration = Duration::from_secs(10);
+const SILENCE_MAX: Duration = crate::model::Timing::FAILOVER_TIMEOUT_MAX;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Observer {

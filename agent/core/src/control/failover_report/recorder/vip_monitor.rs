@@ -18,7 +18,7 @@ const SLOW_INTERVAL: Duration = Duration::from_millis(100);
 const PROBING_MAX: Duration = Duration::from_secs(60);
 /// The VIP counts as down after this long without an answer. It spans several probes, so one late
 /// answer does not count.
-const SILENT_AFTER: Duration = Duration::from_millis(20);
+const SILENT_AFTER: Duration = FAST_INTERVAL.saturating_mul(4);
 /// Probing stops after the VIP has answered for this long.
 const STEADY: Duration = Duration::from_secs(1);
 pub const PROBE_TIMEOUT: Duration = Duration::from_millis(200);

@@ -7,7 +7,7 @@
 
 use super::{Evidence, ServerHealth};
 use crate::base::id::{NodeId, ServerId};
-use crate::base::time::{Instant, scan_pause};
+use crate::base::time::{Instant, outlasting, scan_pause};
 use crate::control::controller::context::Context;
 use crate::control::controller::{Action, CheckPurpose, PAUSED_AFTER};
 use crate::model::check::{CheckKind, CheckResult, CheckStatus};
@@ -17,7 +17,7 @@ use std::time::Duration;
 /// The interval between two quick probes of a server, and their shortest timeout.
 const PROBE_INTERVAL: Duration = Duration::from_millis(150);
 /// How long the result of a probe counts.
-const RESULT_LASTS: Duration = Duration::from_secs(2);
+const RESULT_LASTS: Duration = outlasting(2, &[PROBE_INTERVAL, PAUSED_AFTER]);
 /// The failed probes that silence a server which has just answered, so that one lost packet during
 /// a restart of its agent moves nobody.
 const SILENT_AFTER: u8 = 3;

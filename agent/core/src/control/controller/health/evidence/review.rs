@@ -6,7 +6,7 @@ use super::parts::{Effect, Part, announced_ports};
 use super::{Evidence, ServerHealth};
 use crate::base::id::ServerId;
 use crate::base::time::Instant;
-use crate::control::availability::{CRITICAL_AFTER, gets_clients};
+use crate::control::availability::{CRITICAL_AFTER, REPEAT_ABOVE, gets_clients};
 use crate::control::controller::context::Context;
 use crate::control::controller::{Action, CheckPurpose};
 use crate::model::check::{Probe, ProbeOrigin};
@@ -147,10 +147,9 @@ impl Evidence {
                 });
             } else if *part == Part::Check
                 && let Some(check) = place.check()
-                && check.fastinter > CRITICAL_AFTER / 2
+                && check.fastinter > REPEAT_ABOVE
                 && let Some(probe) = place.probe(ProbeOrigin::Owner)
             {
-                // One lost reply would otherwise become critical before the next check.
                 failure.probe_at = self.now + check.fastinter + check.total_timeout();
                 actions.push(Action::Probe {
                     server,

@@ -1,7 +1,7 @@
 //! Derives from the probes whether the VIP is reachable, and whether its owner is at fault.
 
-use crate::base::time::Instant;
-use crate::control::vip_probe::ProbeFailure;
+use crate::base::time::{Instant, outlasting};
+use crate::control::vip_probe::{ProbeFailure, UNTIL_REPORTED};
 use std::time::Duration;
 
 /// All standbys must fail for this long. One whose link has just recovered needs the time to
@@ -9,9 +9,9 @@ use std::time::Duration;
 const CONFIRM_TIME: Duration = Duration::from_secs(2);
 /// Some standbys must fail for this long. It exceeds the time that the others need to get to the
 /// same port.
-const DOUBT_TIME: Duration = Duration::from_secs(10);
+const DOUBT_TIME: Duration = outlasting(10, &UNTIL_REPORTED);
 /// After its return or a takeover, a standby needs up to this long to report one port of ten.
-pub const RETURN_TIME: Duration = Duration::from_secs(15);
+pub const RETURN_TIME: Duration = outlasting(15, &[DOUBT_TIME]);
 
 /// Everything that the owner's verdict depends on. An observer is a reachable standby that probes.
 #[derive(Clone, Debug, Default)]
