@@ -8,7 +8,7 @@ use ha_core::base::id::NodeId;
 use ha_core::base::sync::lock;
 use ha_core::base::time::{Instant, Timestamp};
 use ha_core::control::conditions::{
-    Change, Condition, ConditionKind, Observation, Tracker, Viewpoint, log, node_conditions,
+    Change, Condition, ConditionKind, Situation, Tracker, Viewpoint, log, node_conditions,
 };
 use ha_core::control::controller::{Controller, RaftRole};
 use ha_core::model::Severity;
@@ -72,7 +72,7 @@ impl ConditionWatch {
         }
         let read = |c: &Controller| (c.vip_verdict(), c.members_awaited_to_stop());
         let (probe, awaited_to_stop) = cx.driver.ask(read).await.unwrap_or_default();
-        let observation = Observation {
+        let situation = Situation {
             me: cx.member.id,
             wall: cx.env.clock.wall(),
             facts,
@@ -90,9 +90,9 @@ impl ConditionWatch {
         };
         if snapshot.quorum_lost {
             let loss = cx.describe_quorum_loss(now, &snapshot.contact);
-            return observation.without_quorum(&cx.member.name, &loss.message);
+            return situation.without_quorum(&cx.member.name, &loss.message);
         }
-        observation.conditions()
+        situation.conditions()
     }
 
     /// When this node first observed a current condition.
@@ -173,7 +173,7 @@ impl ConditionWatch {
                 false => std::fs::write(&path, text),
                 true => ha_os::fs::remove_if_exists(&path),
             });
-            // A hanging disk must not stop the observation.
+            // A hanging disk must not stop the situation.
             if let Ok(Ok(Err(error))) = tokio::time::timeout(EVERY / 2, saved).await {
                 tracing::warn!(%error, file = %self.data_dir.join(name).display(), "cannot update the record of open alerts");
             }

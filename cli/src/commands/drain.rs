@@ -66,7 +66,7 @@ pub struct DrainParams<'a> {
 
 /// The state of a drain according to one status reply.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Observation {
+pub enum DrainState {
     Waiting {
         /// Remaining sessions on all its servers.
         left: u64,
@@ -135,14 +135,14 @@ impl Drain {
     }
 
     /// Updates the drain from a status reply. `now_ms` is in Unix milliseconds.
-    pub fn observe(&mut self, status: &StatusReply, now_ms: u64) -> Observation {
+    pub fn observe(&mut self, status: &StatusReply, now_ms: u64) -> DrainState {
         let is_ended = self.is_ended_by_log(status);
         if let Some(observation) = self.observe_application(status, now_ms, is_ended) {
             return observation;
         }
         if is_ended {
             if self.cut && (self.was_serving || status.application_on(&self.target).is_some()) {
-                return Observation::Ended(match self.local_connections {
+                return DrainState::Ended(match self.local_connections {
                     // The deadline found a connection, even if the last poll did not.
                     Some(open) => End::Cut(open.max(1)),
                     None => End::CutUncounted(0, vec![self.target.clone()]),
@@ -160,7 +160,7 @@ impl Drain {
             .iter()
             .find(|path| !servers.iter().any(|s| s.path() == **path))
         {
-            return Observation::Ended(End::Cancelled(gone.clone()));
+            return DrainState::Ended(End::Cancelled(gone.clone()));
         }
         let settled = now_ms >= self.started_ms + SETTLE_MS;
         let ready = servers.iter().find(|server| is_ready(server, status));
@@ -171,7 +171,7 @@ impl Drain {
             let expected = self.ready_follows && self.began_ms == 0;
             return match (expected, self.seen_draining || settled) {
                 (true, true) => self.end(now_ms),
-                (false, true) => Observation::Ended(End::Cancelled(server.path())),
+                (false, true) => DrainState::Ended(End::Cancelled(server.path())),
                 (_, false) => self.waiting(&servers),
             };
         }
@@ -180,14 +180,14 @@ impl Drain {
             s.uncounted().is_some() && s.direct.as_ref().is_some_and(|d| d.receive_only)
         };
         if let (Some(server), 0) = (servers.iter().find(is_uncountable), self.deadline_ms) {
-            return Observation::Ended(End::Uncountable(server.path()));
+            return DrainState::Ended(End::Uncountable(server.path()));
         }
         let is_empty = left == 0 && servers.iter().all(|s| s.is_count_settled());
         if is_empty && self.began_ms == 0 && (!self.ready_follows || servers.is_empty()) {
             return self.end(now_ms);
         }
         if left != 0 && self.deadline_ms != 0 && now_ms > self.deadline_ms + GRACE_MS {
-            return Observation::Ended(End::Overdue(left));
+            return DrainState::Ended(End::Overdue(left));
         }
         self.waiting(&servers)
     }
@@ -198,11 +198,11 @@ impl Drain {
         status: &StatusReply,
         now_ms: u64,
         is_ended: bool,
-    ) -> Option<Observation> {
+    ) -> Option<DrainState> {
         let (node, application) = status.applications().find(|(n, _)| n.name == self.target)?;
         let is_cancelled = node.admin() == AdminMode::Ready && !(is_ended && self.ready_follows);
         if is_cancelled && now_ms >= self.started_ms + SETTLE_MS {
-            return Some(Observation::Ended(End::Cancelled(node.name.clone())));
+            return Some(DrainState::Ended(End::Cancelled(node.name.clone())));
         }
         if !application.may_serve() {
             return None;
@@ -213,8 +213,8 @@ impl Drain {
         }
         Some(
             match self.deadline_ms != 0 && now_ms > self.deadline_ms + GRACE_MS {
-                true => Observation::Ended(End::StillServing(application.describe())),
-                false => Observation::Serving(application.describe()),
+                true => DrainState::Ended(End::StillServing(application.describe())),
+                false => DrainState::Serving(application.describe()),
             },
         )
     }
@@ -233,7 +233,7 @@ impl Drain {
         self.pending.is_empty()
     }
 
-    fn waiting(&mut self, servers: &[&ServerStatus]) -> Observation {
+    fn waiting(&mut self, servers: &[&ServerStatus]) -> DrainState {
         self.left = servers.iter().map(|s| s.sessions).sum();
         let uncounted = |s: &&ServerStatus| Some((s.path(), s.uncounted()?.to_owned()));
         self.uncounted = servers.iter().filter_map(uncounted).collect();
@@ -242,19 +242,19 @@ impl Drain {
             .filter(|s| s.sessions != 0)
             .map(|s| s.path())
             .collect();
-        Observation::Waiting {
+        DrainState::Waiting {
             left: self.left,
             servers: busy,
         }
     }
 
     /// Sessions seen in the last poll before the deadline count as closed by it.
-    fn end(&self, now_ms: u64) -> Observation {
+    fn end(&self, now_ms: u64) -> DrainState {
         self.ended(self.deadline_ms != 0 && now_ms >= self.deadline_ms)
     }
 
-    fn ended(&self, by_deadline: bool) -> Observation {
-        Observation::Ended(if by_deadline && !self.uncounted.is_empty() {
+    fn ended(&self, by_deadline: bool) -> DrainState {
+        DrainState::Ended(if by_deadline && !self.uncounted.is_empty() {
             let servers = self.uncounted.iter().map(|(server, _)| server.clone());
             End::CutUncounted(self.left, servers.collect())
         } else if by_deadline && self.left != 0 {
@@ -305,7 +305,7 @@ mod tests {
     #[test]
     fn a_drain_that_empties_before_its_deadline_is_done() {
         let mut drain = drain(60_000, false, 0);
-        let busy = Observation::Waiting {
+        let busy = DrainState::Waiting {
             left: 2,
             servers: vec!["app/a".into()],
         };
@@ -325,7 +325,7 @@ mod tests {
         let mut drain = drain(1_000, false, 0);
         assert!(matches!(
             drain.observe(&with("drain", 3), 5_900),
-            Observation::Waiting { left: 3, .. }
+            DrainState::Waiting { left: 3, .. }
         ));
         drain.assert_ends(&with("drain", 3), 6_100, End::Overdue(3));
     }
@@ -336,7 +336,7 @@ mod tests {
         assert!(
             matches!(
                 drain.observe(&with("ready", 3), 100),
-                Observation::Waiting { .. }
+                DrainState::Waiting { .. }
             ),
             "the view may lag"
         );
@@ -352,7 +352,7 @@ mod tests {
         drain.observe(&with("drain", 1), 100);
         assert!(matches!(
             drain.observe(&with("drain", 0), 200),
-            Observation::Waiting { left: 0, .. }
+            DrainState::Waiting { left: 0, .. }
         ));
         drain.assert_ends(&with("ready", 5), 300, End::Drained);
     }
@@ -374,7 +374,7 @@ mod tests {
     #[test]
     fn drain_with_a_deadline_ends_when_the_raft_log_records_it() {
         let mut drain = drain(60_000, false, 17);
-        let waits = |o| matches!(o, Observation::Waiting { .. });
+        let waits = |o| matches!(o, DrainState::Waiting { .. });
         assert!(waits(drain.observe(&with("drain", 0), 100)));
         let mut other = with("drain", 0);
         other.ended_drains = vec![end(16, "app/a", "empty"), end(17, "app/b", "empty")];
@@ -436,7 +436,7 @@ mod tests {
                 ..drain(1_000, true, 17)
             };
             let first = drain.observe(&status("drain", true, None), 100);
-            assert!(matches!(first, Observation::Serving(_)));
+            assert!(matches!(first, DrainState::Serving(_)));
             drain.assert_ends(&last, 7_000, expected);
         }
     }
@@ -444,7 +444,7 @@ mod tests {
     impl Drain {
         #[track_caller]
         fn assert_ends(&mut self, status: &StatusReply, now_ms: u64, end: End) {
-            assert_eq!(self.observe(status, now_ms), Observation::Ended(end));
+            assert_eq!(self.observe(status, now_ms), DrainState::Ended(end));
         }
     }
 

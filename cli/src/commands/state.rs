@@ -11,7 +11,7 @@ use ha_proto::control::{
 use ha_proto::open_sessions;
 use serde_json::json;
 
-use super::drain::{Drain, DrainParams, End, Observation, still_serving, uncounted_cut};
+use super::drain::{Drain, DrainParams, DrainState, End, still_serving, uncounted_cut};
 use super::stale::{mark_in_memory, note_if_in_memory};
 use super::wait::{from_leader, from_owner, wait, wait_on};
 use super::{Context, confirm};
@@ -170,13 +170,13 @@ pub(super) async fn follow(
     let names = ctx.names.clone();
     let mut explained = BTreeSet::new();
     let look = |status: &_, now_ms: u64| match drain.observe(status, now_ms) {
-        Observation::Ended(end) => Some(end),
-        Observation::Serving(state) => {
+        DrainState::Ended(end) => Some(end),
+        DrainState::Serving(state) => {
             let line = format!("{target} is {state}");
             progress.show(&line, &line);
             None
         }
-        Observation::Waiting { left, servers } => {
+        DrainState::Waiting { left, servers } => {
             let on = if servers.is_empty() {
                 String::new()
             } else {

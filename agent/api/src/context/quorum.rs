@@ -324,8 +324,8 @@ impl Context {
         if snapshot.quorum_lost {
             snapshot.contact.survey = self.survey().await;
             let running = &snapshot.contact.survey.running;
-            let silent = members.keys().filter(|node| !running.contains_key(node));
-            snapshot.unreachable = silent.copied().collect();
+            let unreachable = members.keys().filter(|node| !running.contains_key(node));
+            snapshot.unreachable = unreachable.copied().collect();
         }
         // A fenced copy of a machine has the ID of its original, which may be healthy.
         snapshot.fenced = &self.fenced_members() & &snapshot.unreachable;

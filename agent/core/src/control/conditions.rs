@@ -1,7 +1,7 @@
 //! Turns what a node observes into the list of current conditions.
 //!
 //! ```text
-//!   Observation --conditions()--> status, `status --check`, web UI, metrics
+//!   Situation --conditions()--> status, `status --check`, web UI, metrics
 //!                     `--Tracker--> began, ended --> event log --> notifications, agents' logs
 //! ```
 //!
@@ -93,7 +93,7 @@ impl Condition {
 }
 
 /// What a leader with quorum, or a survivor, knows.
-pub struct Observation<'a> {
+pub struct Situation<'a> {
     pub me: NodeId,
     pub wall: Timestamp,
     pub facts: &'a Facts,
@@ -113,7 +113,7 @@ pub struct Observation<'a> {
     pub tolerance: Option<&'a FaultTolerance>,
 }
 
-impl Observation<'_> {
+impl Situation<'_> {
     /// The current conditions, most severe first.
     pub fn conditions(&self) -> Vec<Condition> {
         let vip = self

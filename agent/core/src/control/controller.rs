@@ -100,7 +100,7 @@ pub struct Controller {
     survival: Survival,
     leaders: LeaderHistory,
     /// Nodes that were unreachable at the last step.
-    silent: BTreeSet<NodeId>,
+    unreachable: BTreeSet<NodeId>,
     health: ServerHealth,
     availability: AvailabilityTracker,
     evidence: Evidence,
@@ -128,7 +128,7 @@ impl Controller {
             ownership: Ownership::new(),
             survival: Survival::default(),
             leaders: LeaderHistory::default(),
-            silent: BTreeSet::new(),
+            unreachable: BTreeSet::new(),
             health: ServerHealth::default(),
             availability: AvailabilityTracker::default(),
             evidence: Evidence::default(),
@@ -167,7 +167,7 @@ impl Controller {
             debug_assert!(cx.ownership.holding().is_none() && cx.term.grants.is_released());
             debug_assert!(cx.leads() && handover.target() != cx.settings.me);
         }
-        debug_assert!(!cx.silent.contains(&cx.settings.me));
+        debug_assert!(!cx.unreachable.contains(&cx.settings.me));
         // A node that does not answer for the VIP may be cut off itself, and blames no server.
         debug_assert!(cx.answers_for_vip() || self.evidence.failing().is_empty());
     }
@@ -318,8 +318,8 @@ impl Controller {
             Event::LocalConnections(count) => self.on_local_connections(now, count, &mut actions),
             Event::MoveLeader { to, reason } => self.start_handover(now, to, reason, &mut actions),
         }
-        let silent_before = self.update_unreachable();
-        if is_routine_renewal && silent_before.is_none() {
+        let unreachable_before = self.update_unreachable();
+        if is_routine_renewal && unreachable_before.is_none() {
             self.reconcile_ownership(now, &mut actions);
             if self.ownership.holding().is_some() {
                 return actions;
@@ -335,7 +335,7 @@ impl Controller {
             self.health
                 .reconcile_timers(&self.inputs, now, wall, &mut actions);
         }
-        if let Some(before) = silent_before {
+        if let Some(before) = unreachable_before {
             self.on_reachability(now, &before, &mut actions);
         }
         self.term.health_batch.discard_superseded(&actions);
@@ -553,13 +553,13 @@ impl Controller {
         // The set rarely changes, so compare without allocating.
         if context_of!(self)
             .unreachable_nodes()
-            .eq(self.silent.iter().copied())
+            .eq(self.unreachable.iter().copied())
         {
             return None;
         }
         self.leadership.direct.note_evidence();
-        let silent = context_of!(self).unreachable_nodes().collect();
-        Some(std::mem::replace(&mut self.silent, silent))
+        let unreachable = context_of!(self).unreachable_nodes().collect();
+        Some(std::mem::replace(&mut self.unreachable, unreachable))
     }
 
     /// Follows a change of the unreachable nodes, and sends gratuitous ARP when one is back.
@@ -572,7 +572,7 @@ impl Controller {
         self.next_findings = now;
         self.health
             .on_nodes_unreachable(&context_of!(self), now, before, actions);
-        let heard_again: Vec<NodeId> = before.difference(&self.silent).copied().collect();
+        let heard_again: Vec<NodeId> = before.difference(&self.unreachable).copied().collect();
         if self.ownership.holding().is_some() && !heard_again.is_empty() {
             self.health.check_nodes_now(&self.inputs, now, heard_again);
             actions.push(Action::Announce);
@@ -617,7 +617,7 @@ impl Controller {
             actions.push(Action::Refresh);
         }
         let misses_members = match self.ownership.holding() {
-            Some(_) => !self.silent.is_empty(),
+            Some(_) => !self.unreachable.is_empty(),
             None => self.has_lost_quorum(now),
         };
         self.survival

@@ -24,7 +24,8 @@ pub(super) fn files(context: &PreflightContext) -> CheckOutcome {
     if paths.is_empty() && missing.is_empty() {
         return CheckOutcome::skipped("agent.toml has no file that a hook edits");
     }
-    let (who, refused) = if !is_systemd_service(context) {
+    let is_service = is_systemd_service(context);
+    let (who, refused) = if !is_service {
         ("this user", refusals(&paths))
     } else if users::name_blocking(users::current()) != "root" {
         return CheckOutcome::skipped("rerun as root to try the write as the service");
@@ -41,7 +42,7 @@ pub(super) fn files(context: &PreflightContext) -> CheckOutcome {
     if !refused.is_empty() {
         let found = format!("as {who}: {}", refused.join("; "));
         // A node without these permissions works, and they are often granted after it is created.
-        let is_final = context.stage == PreflightStage::Manual && who == "the service";
+        let is_final = context.stage == PreflightStage::Manual && is_service;
         return match is_final {
             true => CheckOutcome::failed(found, REMEDY),
             false => CheckOutcome::warning(found, REMEDY),

@@ -8,7 +8,7 @@ use crate::cluster::trace;
 use crate::cluster::world::{node_now, wall_of};
 use ha_core::base::time::{Instant, Timestamp};
 use ha_core::control::conditions::{
-    Change, Condition, ConditionKind, Observation, Tracker, Viewpoint,
+    Change, Condition, ConditionKind, Situation, Tracker, Viewpoint,
 };
 use ha_core::control::controller::{Controller, RaftRole};
 use ha_core::control::revert_guard::Confirmation;
@@ -165,7 +165,7 @@ fn conditions(c: &Controller, (now, wall): (Instant, Timestamp)) -> Option<Vec<C
     }
     let (facts, overlay, tolerance) = (c.facts(), c.overlay(), c.fault_tolerance(now));
     let heard = c.heard_survivor(now).filter(|_| c.holding().is_none());
-    let observation = Observation {
+    let situation = Situation {
         me: c.me(),
         wall,
         facts,
@@ -185,8 +185,8 @@ fn conditions(c: &Controller, (now, wall): (Instant, Timestamp)) -> Option<Vec<C
         tolerance: tolerance.as_ref(),
     };
     Some(if has_quorum {
-        observation.conditions()
+        situation.conditions()
     } else {
-        observation.without_quorum(&facts.node_name(c.me()), "no quorum")
+        situation.without_quorum(&facts.node_name(c.me()), "no quorum")
     })
 }

@@ -1,6 +1,6 @@
 //! The faults of an application that no verdict on a single server shows.
 
-use super::{Condition, ConditionKind, Observation};
+use super::{Condition, ConditionKind, Situation};
 use crate::control::vip_probe::{ProbeFailure, ProbeFault, VipFault};
 use crate::model::{AdminState, Backend, ClusterConfig, LocalPorts, Protocol, Severity};
 use crate::state::placement::{self, Placement};
@@ -30,7 +30,7 @@ impl VipFault {
     }
 }
 
-impl Observation<'_> {
+impl Situation<'_> {
     pub(super) fn describe_unreachable(&self, fault: &VipFault) -> String {
         // An owner that sees the listeners names the program already.
         let refused = fault

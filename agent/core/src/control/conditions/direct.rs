@@ -1,11 +1,11 @@
 //! The conditions of direct mode: servers that pass their checks but cannot be forwarded to.
 
-use super::{Condition, ConditionKind, Observation, warning_unless};
+use super::{Condition, ConditionKind, Situation, warning_unless};
 use crate::model::{AdminState, Severity};
 use crate::routing::view::{BackendView, ClientKind};
 use crate::state::direct::{any_problem, direct_problem, is_kept_despite_problem};
 
-impl Observation<'_> {
+impl Situation<'_> {
     /// For a backend that has usable servers: all of them have a problem in direct mode.
     pub(super) fn direct_backend(&self, backend: &BackendView) -> Option<Condition> {
         let usable = backend.servers.iter();

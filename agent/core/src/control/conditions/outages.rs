@@ -1,6 +1,6 @@
 //! The conditions of backends, ports and applications: by verdicts, or by what clients experience.
 
-use super::{Condition, ConditionKind, Observation};
+use super::{Condition, ConditionKind, Situation};
 use crate::base::time::Instant;
 use crate::control::availability::{Availability, CRITICAL_AFTER, subject_of_port};
 use crate::control::failover_report::ClockReading;
@@ -10,7 +10,7 @@ use crate::state::events::rating::open_conditions;
 use crate::state::placement::Placement;
 use std::cell::LazyCell;
 
-impl Observation<'_> {
+impl Situation<'_> {
     pub(super) fn backends_and_ports(&self) -> Vec<Condition> {
         let mut found = Vec::from_iter(self.routes.backends.iter().filter_map(|b| self.backend(b)));
         let announced = LazyCell::new(|| open_conditions(self.facts));

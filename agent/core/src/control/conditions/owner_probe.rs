@@ -1,10 +1,10 @@
 //! The nodes whose owner probe the outer balancer does not poll.
 
-use super::{Condition, ConditionKind, Observation, warning_unless};
+use super::{Condition, ConditionKind, Situation, warning_unless};
 use crate::control::owner_probe::{PollTarget, Polling};
 use crate::model::OwnerProbe;
 
-impl Observation<'_> {
+impl Situation<'_> {
     pub(super) fn unpolled_nodes(&self) -> Vec<Condition> {
         let Some(probe) = &self.facts.config.owner_probe else {
             return Vec::new();

@@ -1,6 +1,6 @@
 //! The conditions of a mistyped VIP, and of nodes on another network segment.
 
-use super::{Condition, ConditionKind, Observation};
+use super::{Condition, ConditionKind, Situation};
 use crate::base::id::NodeId;
 use crate::control::vip_probe::VipVerdict;
 use crate::control::vip_segment::{SegmentDoubt, SegmentEvidence, SegmentReport};
@@ -8,7 +8,7 @@ use crate::model::{Severity, VirtualIp};
 
 const REMEDY: &str = "Connect it to the VIP's VLAN, or set `vip = \"none\"` in its agent.toml. If it is in that VLAN, exempt the nodes' switch ports from port isolation and ARP inspection";
 
-impl<'a> Observation<'a> {
+impl<'a> Situation<'a> {
     fn segments(&self) -> SegmentEvidence<'a, impl Fn(NodeId) -> Option<&'a SegmentReport>> {
         let reports = self.reports;
         SegmentEvidence {

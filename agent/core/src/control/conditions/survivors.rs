@@ -1,6 +1,6 @@
 //! The conditions of a cluster with `on_quorum_loss = "serve"`.
 
-use super::{Condition, ConditionKind, Observation, warning_unless};
+use super::{Condition, ConditionKind, Situation, warning_unless};
 use crate::base::id::NodeId;
 use crate::base::time::Timestamp;
 use crate::base::units::ago;
@@ -21,7 +21,7 @@ pub fn serving_without_quorum(facts: &Facts, survivor: NodeId, wall: Timestamp) 
     )
 }
 
-impl Observation<'_> {
+impl Situation<'_> {
     /// The conditions of the node `name`, which has no quorum. Only a survivor knows the state of
     /// the servers. `explanation` names the survivor, the missing nodes and the remedy.
     pub fn without_quorum(&self, name: &str, explanation: &str) -> Vec<Condition> {

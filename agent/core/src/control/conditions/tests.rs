@@ -117,7 +117,7 @@ impl Site {
             critical: live,
             ..FaultTolerance::default()
         };
-        let observation = Observation {
+        let situation = Situation {
             me: node(1),
             wall: self.wall(),
             facts,
@@ -134,11 +134,11 @@ impl Site {
             tolerance: Some(&tolerance),
         };
         if !self.has_quorum {
-            return observation.without_quorum("node-1", "no quorum: start node-2");
+            return situation.without_quorum("node-1", "no quorum: start node-2");
         }
         let none = BTreeSet::new();
         [
-            observation.conditions(),
+            situation.conditions(),
             node_conditions(facts, (&none, &none), &self.reports),
         ]
         .concat()

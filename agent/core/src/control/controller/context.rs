@@ -24,7 +24,7 @@ pub(super) struct Context<'a> {
     pub survival: &'a Survival,
     pub leaders: &'a LeaderHistory,
     /// Nodes that were unreachable at the last step.
-    pub silent: &'a BTreeSet<NodeId>,
+    pub unreachable: &'a BTreeSet<NodeId>,
     pub led_since: Instant,
     pub quorum_seen: Instant,
     pub log_moved: Instant,
@@ -39,7 +39,7 @@ macro_rules! context_of {
             ownership: &$controller.ownership,
             survival: &$controller.survival,
             leaders: &$controller.leaders,
-            silent: &$controller.silent,
+            unreachable: &$controller.unreachable,
             led_since: $controller.leadership.led_since,
             quorum_seen: $controller.leadership.quorum_seen,
             log_moved: $controller.leadership.log_moved,
@@ -68,10 +68,10 @@ impl<'a> Context<'a> {
 
     /// The members that the leader can reach, including itself, with their reports.
     pub fn reachable_reports(self) -> impl Iterator<Item = (NodeId, &'a NodeReport)> {
-        let silent = self.unreachable();
+        let unreachable = self.find_unreachable();
         let members = self.inputs.facts.members.keys().copied();
         members
-            .filter(move |id| !silent.contains(id))
+            .filter(move |id| !unreachable.contains(id))
             .filter_map(move |id| Some((id, self.report_of(id)?)))
     }
 
@@ -79,7 +79,7 @@ impl<'a> Context<'a> {
     pub fn refusal_evidence(&self) -> RefusalEvidence {
         let mut closed = self.own.closed_ports.clone();
         for (node, report) in &self.term.reports {
-            if !self.silent.contains(node) && self.facts.members.contains_key(node) {
+            if !self.unreachable.contains(node) && self.facts.members.contains_key(node) {
                 closed.extend(report.closed_ports.clone());
             }
         }
@@ -89,8 +89,8 @@ impl<'a> Context<'a> {
         }
     }
 
-    /// Nodes that the leader cannot reach.
-    pub fn unreachable(&self) -> BTreeSet<NodeId> {
+    /// Unlike the field `unreachable`, this includes the effect of the current event.
+    pub fn find_unreachable(&self) -> BTreeSet<NodeId> {
         self.unreachable_nodes().collect()
     }
 
@@ -186,7 +186,7 @@ impl<'a> Context<'a> {
             Some(LeaseRefusal::JustStarted) => false,
             // A leader without a log cannot bring its term to a restarted node.
             Some(LeaseRefusal::UnknownTerm(_)) => true,
-            _ => !self.silent.contains(&node),
+            _ => !self.unreachable.contains(&node),
         }
     }
 

@@ -24,7 +24,9 @@ pub(super) fn reconcile(
 }
 
 fn direct_report<'a>(cx: &Context<'a>, node: NodeId) -> Option<&'a DirectReport> {
-    let report = cx.report_of(node).filter(|_| !cx.silent.contains(&node));
+    let report = cx
+        .report_of(node)
+        .filter(|_| !cx.unreachable.contains(&node));
     report.map(|report| &report.direct)
 }
 

@@ -116,9 +116,9 @@ impl ServerHealth {
         before: &BTreeSet<NodeId>,
         actions: &mut Vec<Action>,
     ) {
-        let fallen: BTreeSet<NodeId> = cx.silent.difference(before).copied().collect();
+        let fallen: BTreeSet<NodeId> = cx.unreachable.difference(before).copied().collect();
         self.server_reports.retain(|n, _| !fallen.contains(n));
-        let changes = self.checks.on_silent(now, &fallen, &cx.facts);
+        let changes = self.checks.on_unreachable(now, &fallen, &cx.facts);
         propose_health(changes, actions);
     }
 
@@ -160,8 +160,8 @@ impl ServerHealth {
     ) {
         let place = placement::of(&cx.facts, server);
         let counts = place.is_some_and(|p| {
-            let silent = p.node_id().is_some_and(|n| cx.silent.contains(&n));
-            silent && p.is_checked() && !cx.facts.in_maintenance(server)
+            let unreachable = p.node_id().is_some_and(|n| cx.unreachable.contains(&n));
+            unreachable && p.is_checked() && !cx.facts.in_maintenance(server)
         });
         if counts && cx.answers_for_vip() && !result.passed() {
             let change = self

@@ -306,7 +306,7 @@ impl Controller {
             .other_voters()
             .chain(self.inputs.raft.learners.iter().copied());
         if asked
-            .filter(|n| !self.silent.contains(n))
+            .filter(|n| !self.unreachable.contains(n))
             .chain([self.inputs.settings.me])
             .all(|n| answered(&n))
         {

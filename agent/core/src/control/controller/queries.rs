@@ -192,7 +192,7 @@ impl Controller {
 
     /// Nodes that the leader cannot reach.
     pub fn unreachable(&self) -> BTreeSet<NodeId> {
-        context_of!(self).unreachable()
+        context_of!(self).find_unreachable()
     }
 
     /// Since when this node has owned the VIP without a grant from another member. `None` if it has
@@ -200,7 +200,7 @@ impl Controller {
     pub fn owns_alone_since(&self) -> Option<Instant> {
         let held = self.ownership.holding()?;
         let peers = || self.inputs.other_members();
-        if !peers().all(|node| self.silent.contains(&node)) {
+        if !peers().all(|node| self.unreachable.contains(&node)) {
             return None;
         }
         let last_grant = peers().map(|node| self.term.grants.heard(node)).max()?;

@@ -446,11 +446,11 @@ fn lease_is_repeated_sooner_while_a_reply_is_missing() {
 fn routine_renewal_extends_the_lease_and_detects_unreachable_nodes() {
     let mut node = Node::holding();
     let first = node.renew(&[1, 2, 3]);
-    while node.c.silent.is_empty() {
+    while node.c.unreachable.is_empty() {
         let Some(lease) = sent(&node.wait(1)) else {
             continue;
         };
-        assert!(node.c.silent.is_empty(), "time alone does not show it");
+        assert!(node.c.unreachable.is_empty(), "time alone does not show it");
         assert_eq!(node.answer(1, lease), []);
         let lengthened = Action::Hold {
             epoch: Epoch(5),
@@ -459,7 +459,7 @@ fn routine_renewal_extends_the_lease_and_detects_unreachable_nodes() {
         assert_eq!(node.answer(2, lease), [lengthened]);
         assert!(lease.sent < first.sent + FAILOVER_TIMEOUT * 2, "found late");
     }
-    assert_eq!(node.c.silent, BTreeSet::from([n(3)]));
+    assert_eq!(node.c.unreachable, BTreeSet::from([n(3)]));
 }
 
 const PAUSE: Action = Action::PauseReplication(Some(5));

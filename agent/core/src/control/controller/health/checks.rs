@@ -306,7 +306,7 @@ impl Checks {
     }
 
     /// Discards the verdicts of unreachable nodes on servers that are also checked from here.
-    pub fn on_silent(
+    pub fn on_unreachable(
         &mut self,
         now: Instant,
         nodes: &BTreeSet<NodeId>,

@@ -33,7 +33,7 @@ pub fn is_enabled(cx: &Context<'_>) -> bool {
 /// pings, so a cluster whose nodes all stop together keeps its voters.
 pub fn is_absent(cx: &Context<'_>, now: Instant, node: NodeId) -> bool {
     let agrees = |n| cx.report_of(n).is_some_and(|r| r.unheard.contains(&node));
-    cx.silent.contains(&node)
+    cx.unreachable.contains(&node)
         && cx
             .other_voters()
             .all(|n| n == node || !cx.is_reachable(now, n) || agrees(n))

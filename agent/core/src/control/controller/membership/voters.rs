@@ -35,7 +35,7 @@ use std::time::Duration;
 #[derive(Debug, Default)]
 pub struct Voters {
     /// When each unreachable node became unreachable.
-    silent_since: BTreeMap<NodeId, Instant>,
+    unreachable_since: BTreeMap<NodeId, Instant>,
     /// Voters that were stopping when they were last reachable. A restart erases the report before
     /// the node is reachable again.
     stopped: BTreeSet<NodeId>,
@@ -154,9 +154,9 @@ impl Voters {
     }
 
     fn watch(&mut self, cx: &Context<'_>, now: Instant) {
-        let (known, silent) = (&mut self.silent_since, cx.silent);
-        known.retain(|n, _| silent.contains(n));
-        for n in silent {
+        let (known, unreachable) = (&mut self.unreachable_since, cx.unreachable);
+        known.retain(|n, _| unreachable.contains(n));
+        for n in unreachable {
             known.entry(*n).or_insert(now);
         }
         for node in cx.other_voters().filter(|n| cx.is_reachable(now, *n)) {
@@ -183,7 +183,7 @@ impl Voters {
     /// Whether `node` has been unreachable from here for `timeout`, and no reachable voter hears
     /// it.
     fn is_gone(&self, cx: &Context<'_>, now: Instant, node: NodeId, timeout: Duration) -> bool {
-        self.silent_since
+        self.unreachable_since
             .get(&node)
             .is_some_and(|since| now.saturating_since(*since) >= timeout)
             && absence::is_absent(cx, now, node)
@@ -416,13 +416,13 @@ pub fn failed_nodes(cx: &Context<'_>) -> BTreeSet<NodeId> {
     if cx.ownership.holding().is_none() {
         return BTreeSet::new();
     }
-    let silent = cx.unreachable();
-    let says_so = |node: &NodeId, silent_one: &NodeId| {
+    let unreachable = cx.find_unreachable();
+    let says_so = |node: &NodeId, unreachable_one: &NodeId| {
         *node == cx.settings.me
-            || !silent.contains(node)
+            || !unreachable.contains(node)
                 && cx
                     .report_of(*node)
-                    .is_some_and(|r| r.unheard.contains(silent_one))
+                    .is_some_and(|r| r.unheard.contains(unreachable_one))
     };
     let is_gone = |one: &&NodeId| {
         cx.raft.voters.iter().all(|set| {
@@ -430,7 +430,7 @@ pub fn failed_nodes(cx: &Context<'_>) -> BTreeSet<NodeId> {
             !set.contains(*one) || many > set.len() / 2
         })
     };
-    silent.iter().filter(is_gone).copied().collect()
+    unreachable.iter().filter(is_gone).copied().collect()
 }
 
 /// A joint membership that lasts longer than this is settled.

@@ -279,7 +279,7 @@ impl VipWatch {
         let was_observed = !matches!(self.verdict, VipVerdict::Unknown | VipVerdict::Unobserved);
         // A standby that waits for the route is not absent, so its first pass ends the outage.
         let is_unprobed = observers.is_empty() && !self.routes.has_waiting_standby();
-        let lacks_observers = is_unprobed && (was_observed || !cx.silent.is_empty());
+        let lacks_observers = is_unprobed && (was_observed || !cx.unreachable.is_empty());
         VipEvidence {
             unanimous: unanimous
                 .into_iter()
@@ -350,7 +350,8 @@ impl VipWatch {
     ) -> Vec<ProbeFailure> {
         let as_standby = &self.as_standby.vip_probe;
         // Before all have reported, this node's own failures would seem unanimous.
-        let all_reported = cx.term.reports.len() + cx.silent.len() + 1 >= cx.facts.members.len();
+        let all_reported =
+            cx.term.reports.len() + cx.unreachable.len() + 1 >= cx.facts.members.len();
         // This node does not know yet which ports of a range are unused.
         let may_be_unused =
             |f: &ProbeFailure| f.fault == ProbeFault::NeverOpen && is_in_local_range(cx, f.at);
@@ -438,7 +439,7 @@ fn observers<'a>(cx: &Context<'a>) -> impl Iterator<Item = Observer<'a>> {
     reports.filter(|(id, seen)| {
         *id != cx.settings.me
             && !seen.watched.is_empty()
-            && !cx.silent.contains(id)
+            && !cx.unreachable.contains(id)
             && cx.facts.members.contains_key(id)
     })
 }

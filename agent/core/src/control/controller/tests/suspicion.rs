@@ -197,7 +197,7 @@ fn servers_of_a_returning_node_are_checked_immediately() {
 fn the_quick_probe_scales_with_the_failover_timeout() {
     let mut c = holding(Some(readme_check())).c;
     c.inputs.settings = ControllerSettings::of(n(1), Role::Server, Duration::from_secs(2));
-    c.silent = [n(3)].into();
+    c.unreachable = [n(3)].into();
     let mut actions = Vec::new();
     Evidence::default().probe_machines(&context_of!(c), &mut actions);
     assert!(

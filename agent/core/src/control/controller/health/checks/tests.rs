@@ -461,7 +461,7 @@ fn verdict_of_an_unreachable_node_is_discarded() {
     let changes = checks.on_report(at(2), node(1), &down, &facts);
     assert!(!changes[0].up);
     let silent = BTreeSet::from([node(1)]);
-    let changes = checks.on_silent(at(3), &silent, &facts);
+    let changes = checks.on_unreachable(at(3), &silent, &facts);
     assert!(changes[0].up, "it answers");
 }
 

@@ -93,7 +93,7 @@ impl Evidence {
             {
                 if result.passed() {
                     self.on_open(facts, place, port, began);
-                } else if let Some(node) = place.node_id().filter(|n| cx.silent.contains(n))
+                } else if let Some(node) = place.node_id().filter(|n| cx.unreachable.contains(n))
                     // A quick probe has a short timeout, so a single failure proves little.
                     && self.is_silent(place.id)
                 {

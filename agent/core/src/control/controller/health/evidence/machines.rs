@@ -38,7 +38,7 @@ impl Evidence {
     pub fn probe_machines(&mut self, cx: &Context<'_>, actions: &mut Vec<Action>) {
         let now = self.now;
         // A node that may become a survivor finds out beforehand which servers answer.
-        let mut watched = cx.silent.clone();
+        let mut watched = cx.unreachable.clone();
         if cx.survival.is_candidate() {
             watched = cx.other_members().collect();
         }

@@ -85,7 +85,9 @@ impl Evidence {
             return self.on_lost_port(&cx.facts, &place, port);
         }
         // A port also leaves the list when its agent stops reporting. The probes then decide.
-        let node = place.node_id().filter(|node| !cx.silent.contains(node));
+        let node = place
+            .node_id()
+            .filter(|node| !cx.unreachable.contains(node));
         let has_report = node.and_then(|node| cx.report_of(node)).is_some();
         // An agent also omits a closed port after its restart, and while it cannot list the
         // listeners. That must not end a failure that the status may already show.

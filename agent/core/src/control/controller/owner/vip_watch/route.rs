@@ -205,7 +205,7 @@ impl RouteWatch {
 fn standbys<'a>(cx: &Context<'a>, vip: IpAddr) -> impl Iterator<Item = (NodeId, &'a RouteReport)> {
     let reports = cx.term.reports.iter().filter(|(node, _)| {
         **node != cx.settings.me
-            && !cx.silent.contains(*node)
+            && !cx.unreachable.contains(*node)
             && cx.facts.members.contains_key(*node)
     });
     reports.filter_map(move |(node, report)| Some((*node, report.vip_probe.routes.get(&vip)?)))
