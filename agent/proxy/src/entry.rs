@@ -25,7 +25,7 @@ use ha_core::model::proxy_header::ProxiedAddresses;
 use ha_core::routing::close::CloseReason;
 use ha_core::routing::counters::SumCounter;
 use ha_core::routing::dispatch::Forward;
-use ha_core::routing::jobs::{JobWatch, REVIEW_EVERY};
+use ha_core::routing::jobs::REVIEW_EVERY;
 use ha_core::routing::journal::{JournalEntry, SessionEnd};
 use ha_core::routing::proxy_stats::{SessionFilter, SessionInfo};
 use ha_core::routing::view::{FrontendView, Routes};
@@ -80,8 +80,6 @@ struct ServerLink {
     stats: Arc<ServerStats>,
     sockets: Sockets,
     job: Job,
-    /// Boxed, because only a former owner needs it.
-    progress: Option<Box<JobWatch>>,
 }
 
 impl SessionEntry {
@@ -246,7 +244,6 @@ impl SessionEntry {
             stats,
             sockets: Sockets::new(ends),
             job: job.unwrap_or_default(),
-            progress: None,
         });
     }
 

@@ -70,7 +70,7 @@ impl PausedSessions {
             let interval = REVIEW_INTERVAL + REVIEW_INTERVAL_PER_SESSION * table.len() as u32;
             self.next_review.set(Some(now + interval));
             table.cut(|entry| match entry.protocol() {
-                Protocol::Tcp => entry.review_progress(coarse, now),
+                Protocol::Tcp => entry.review_after_move(coarse, now),
                 Protocol::Udp => Some(CloseReason::LeaseEnded),
             });
         }

@@ -27,14 +27,13 @@ const CLIENT_SILENCE_MAX: Duration = CLIENT_KEEPALIVE.saturating_mul(2);
 /// The time that a client gets for its first bytes.
 pub const JOB_SHOWS_WITHIN: Duration = Duration::from_secs(1);
 /// The time that a server gets for a reply, or for the next part of a download.
-const RESPONSE_WAIT: Duration = Duration::from_secs(10);
+pub const RESPONSE_WAIT: Duration = Duration::from_secs(10);
 /// A small job moves some bytes at least this often.
 const BLOCK_GAP_MAX: Duration = Duration::from_secs(2);
 /// An older session of small blocks is probably a poller, which would keep a moved client on two
 /// servers.
 const SMALL_JOB_MAX: Duration = Duration::from_secs(10);
-/// The longest wait for a session that may be a poller, which would never end. It equals the
-/// longest wait of a clean stop.
+/// The longest wait for a session that may be a poller, which would never end.
 const POLLER_WAIT: Duration = Duration::from_secs(60);
 
 const SLOT_SECONDS: u64 = 5;
@@ -59,9 +58,16 @@ impl BulkMeter {
         self.newest = self.newest.max(slot);
     }
 
-    pub fn is_bulk(mut self, now: Instant) -> bool {
+    /// Whether [`BULK_BYTES`] have arrived within `window`, which is at most [`BULK_WINDOW`].
+    pub fn is_bulk(mut self, now: Instant, window: Duration) -> bool {
         self.record(now, 0);
-        self.slots.into_iter().map(u32::from).sum::<u32>() >= BULK_BYTES
+        let slots = (window.as_secs() / SLOT_SECONDS) as usize + 1;
+        self.slots
+            .into_iter()
+            .take(slots)
+            .map(u32::from)
+            .sum::<u32>()
+            >= BULK_BYTES
     }
 }
 
@@ -69,8 +75,9 @@ impl BulkMeter {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SessionEvidence {
     pub age: Duration,
-    /// See [`BulkMeter::is_bulk`].
+    /// The client has sent in bulk within [`BULK_WINDOW`].
     pub is_bulk_upload: bool,
+    /// The server has done so within [`RESPONSE_WAIT`]. In a longer time, replies to polls add up.
     pub is_bulk_download: bool,
     /// The time since the client's last bytes, if the server has sent none after them.
     pub unanswered_for: Option<Duration>,
@@ -208,7 +215,7 @@ impl JobWatch {
         // receiver needs time to read and confirm them, although they may have been sent long ago.
         if seen.held_bytes >= BULK_BYTES || (seen.held_bytes > 0 && seen.is_backed_up) {
             self.upload_backlog_until = now + BULK_WINDOW;
-        } else if seen.undelivered_bytes.saturating_add(seen.held_bytes) >= BULK_BYTES {
+        } else if seen.undelivered_bytes >= BULK_BYTES {
             self.download_backlog_until = now + BULK_WINDOW;
         }
         let is_downloading = seen.is_bulk_download && seen.has_moved_within(RESPONSE_WAIT);

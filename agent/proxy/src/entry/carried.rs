@@ -27,13 +27,13 @@ impl SessionEntry {
     }
 
     /// Returns the reason to end a session that has stalled. `now` is `at` on the worker's clock.
-    pub(crate) fn review_progress(&self, now: u32, at: Instant) -> Option<CloseReason> {
+    pub(crate) fn review_after_move(&self, now: u32, at: Instant) -> Option<CloseReason> {
         let ruling = match &mut *self.link() {
             Some(link) => {
                 self.record_traffic(link, at);
                 link.sockets.probe_client(Some(CLIENT_KEEPALIVE));
                 let seen = self.evidence(link, now, at);
-                let watch = link.progress.get_or_insert_default();
+                let watch = link.job.after_move.get_or_insert_default();
                 watch.review(at, Occasion::VipMoved, &seen)
             }
             // A session that has asked for no server by then is an idle HTTP connection.
@@ -50,7 +50,7 @@ impl SessionEntry {
         self.is_idle.store(false, Relaxed);
         if let Some(link) = &mut *self.link() {
             link.sockets.probe_client(None);
-            link.progress = None;
+            link.job.after_move = None;
         }
     }
 }

@@ -4,7 +4,8 @@ use super::{ServerLink, SessionEntry, Side};
 use crate::tcp::state::StreamHandle;
 use ha_core::base::time::Instant;
 use ha_core::routing::jobs::{
-    BULK_BYTES, BulkMeter, JobWatch, Occasion, Ruling, SILENCE_MAX, SessionEvidence,
+    BULK_BYTES, BULK_WINDOW, BulkMeter, JobWatch, Occasion, RESPONSE_WAIT, Ruling, SILENCE_MAX,
+    SessionEvidence,
 };
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
@@ -55,6 +56,8 @@ pub(super) struct Job {
     probes_often: bool,
     /// Boxed, because few sessions ever need it.
     watch: Option<Box<JobWatch>>,
+    /// It outlasts a server connection, or each HTTP request would begin a former owner's wait again.
+    pub(super) after_move: Option<Box<JobWatch>>,
 }
 
 impl Job {
@@ -71,8 +74,8 @@ impl Job {
         self.upload.record(now, totals[0] - self.metered[0]);
         self.download.record(now, totals[1] - self.metered[1]);
         self.metered = totals;
-        self.is_unanswered =
-            last_sender == Side::Client && (self.is_unanswered || self.upload.is_bulk(now));
+        self.is_unanswered = last_sender == Side::Client
+            && (self.is_unanswered || self.upload.is_bulk(now, BULK_WINDOW));
     }
 }
 
@@ -90,8 +93,8 @@ impl SessionEntry {
         let server_silence = server.and_then(StreamHandle::silent_for);
         SessionEvidence {
             age: at - self.began,
-            is_bulk_upload: link.job.upload.is_bulk(at),
-            is_bulk_download: link.job.download.is_bulk(at),
+            is_bulk_upload: link.job.upload.is_bulk(at, BULK_WINDOW),
+            is_bulk_download: link.job.download.is_bulk(at, RESPONSE_WAIT),
             unanswered_for: (sender == Side::Client).then_some(idle_for),
             answered_for: (sender == Side::Server && self.bytes(sender) > 0).then_some(idle_for),
             has_client_closed: client.is_some_and(StreamHandle::peer_is_done),

@@ -14,7 +14,8 @@ use ha_core::control::carry_over::SessionOrder;
 use ha_core::control::controller::Event;
 use ha_core::model::{OnDown, Protocol};
 use ha_core::routing::jobs::{
-    BulkMeter, JobWatch, Occasion, REVIEW_EVERY, Ruling, SessionEvidence,
+    BULK_WINDOW, BulkMeter, JobWatch, Occasion, RESPONSE_WAIT, REVIEW_EVERY, Ruling,
+    SessionEvidence,
 };
 use ha_core::routing::sticky_use::StickyUse;
 use ha_core::routing::view::View;
@@ -102,7 +103,7 @@ impl Session {
         if !self.continues(clock, &view, seen) {
             return Some(Reset::ByProxy(route));
         }
-        self.review_progress(clock, seen);
+        self.review_after_move(clock, seen);
         self.refresh_sticky_session(clock, &view);
         None
     }
@@ -143,11 +144,11 @@ impl Session {
         let waited = Duration::from_millis(now() - self.answered_at);
         let sees_answer = waited.is_zero() && site.universe.planted != Planted::IdleBetweenBlocks;
         SessionEvidence {
-            is_bulk_download: self.download.is_bulk(clock),
+            is_bulk_download: self.download.is_bulk(clock, RESPONSE_WAIT),
             unanswered_for: (bytes > 0 && !waited.is_zero()).then_some(waited),
             answered_for: (bytes > 0 && sees_answer).then_some(waited),
             age: Duration::from_millis(now() - self.route.opened_at),
-            is_bulk_upload: self.meter.is_bulk(clock),
+            is_bulk_upload: self.meter.is_bulk(clock, BULK_WINDOW),
             held_bytes: if is_window_closed || !is_reached {
                 bytes
             } else {
@@ -177,7 +178,7 @@ impl Session {
     }
 
     /// Decides whether a former owner lists the session as a job.
-    fn review_progress(&mut self, clock: Instant, seen: SessionEvidence) {
+    fn review_after_move(&mut self, clock: Instant, seen: SessionEvidence) {
         let entry = &self.accepted.entry;
         if !entry.host.sends_as_former_owner() {
             self.progress = None;

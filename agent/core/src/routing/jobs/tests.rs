@@ -68,10 +68,10 @@ fn bulk_is_8_kib_within_30_seconds_whenever_they_begin() {
     for start in (0..10_000).step_by(250) {
         let mut meter = BulkMeter::default();
         meter.record(at_ms(start), 8191);
-        assert!(!meter.is_bulk(at_ms(start)));
+        assert!(!meter.is_bulk(at_ms(start), BULK_WINDOW));
         meter.record(at_ms(start + 30_000), 1);
-        assert!(meter.is_bulk(at_ms(start + 30_000)));
-        assert!(!meter.is_bulk(at_ms(start + 35_000)));
+        assert!(meter.is_bulk(at_ms(start + 30_000), BULK_WINDOW));
+        assert!(!meter.is_bulk(at_ms(start + 35_000), BULK_WINDOW));
     }
 }
 
@@ -80,7 +80,7 @@ fn polls_never_add_up_to_bulk() {
     let mut meter = BulkMeter::default();
     for second in 0..600 {
         meter.record(at_ms(second * 1000), 200);
-        assert!(!meter.is_bulk(at_ms(second * 1000)));
+        assert!(!meter.is_bulk(at_ms(second * 1000), BULK_WINDOW));
     }
 }
 
