@@ -173,7 +173,7 @@ impl ConditionWatch {
                 false => std::fs::write(&path, text),
                 true => ha_os::fs::remove_if_exists(&path),
             });
-            // A hanging disk must not stop the situation.
+            // A hanging disk must not stop the observation.
             if let Ok(Ok(Err(error))) = tokio::time::timeout(EVERY / 2, saved).await {
                 tracing::warn!(%error, file = %self.data_dir.join(name).display(), "cannot update the record of open alerts");
             }

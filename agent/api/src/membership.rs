@@ -403,9 +403,9 @@ impl Membership {
         }
         // The leader may still reach it at another address.
         let driver = &self.cx.driver;
-        let silent = driver.ask(move |c| c.unreachable().contains(&id)).await;
+        let is_unreachable = driver.ask(move |c| c.unreachable().contains(&id)).await;
         let raft = self.cx.consensus.raft_status();
-        (raft.votes(id) || raft.learners.contains(&id)) && silent != Some(true)
+        (raft.votes(id) || raft.learners.contains(&id)) && is_unreachable != Some(true)
     }
 
     /// Rate-limits token guessing. An attempt is counted before it is checked, so that parallel

@@ -27,11 +27,11 @@ pub(crate) struct PingTracker(Arc<Mutex<BTreeMap<NodeId, Instant>>>);
 impl PingTracker {
     /// The voters that do not reply.
     pub(crate) fn unheard(&self, now: Instant, every: Duration) -> BTreeSet<NodeId> {
-        let silent = |at: &Instant| now.saturating_since(*at) >= every * MISSED_MAX;
+        let is_unreachable = |at: &Instant| now.saturating_since(*at) >= every * MISSED_MAX;
         let known = self.lock();
         known
             .iter()
-            .filter(|(_, at)| silent(at))
+            .filter(|(_, at)| is_unreachable(at))
             .map(|(n, _)| *n)
             .collect()
     }

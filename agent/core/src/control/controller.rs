@@ -87,7 +87,7 @@ use term::Term;
 
 /// The longest time between two steps.
 const TICK_MAX: Duration = Duration::from_millis(250);
-/// A node that has made no step for this long was paused. The others were not silent then.
+/// A node that has made no step for this long was paused. It heard nobody meanwhile.
 pub(super) const PAUSED_AFTER: Duration = TICK_MAX.saturating_mul(3);
 
 /// The decision state machine of one node.
@@ -327,7 +327,7 @@ impl Controller {
         }
         let servers = self.inputs.facts.server_ids.len();
         self.term.health_batch.merge(now, servers, &mut actions);
-        self.reconcile(now, wall, &mut actions);
+        self.reconcile(now, &mut actions);
         self.reconcile_survivor(now, &mut actions);
         if self.survival.is_serving() {
             self.health
@@ -528,10 +528,10 @@ impl Controller {
             .follow_facts(&context_of!(self), now, configured, actions);
     }
 
-    fn reconcile(&mut self, now: Instant, wall: Timestamp, actions: &mut Vec<Action>) {
+    fn reconcile(&mut self, now: Instant, actions: &mut Vec<Action>) {
         self.evidence.probe_machines(&context_of!(self), actions);
         if !self.inputs.leads() {
-            self.reconcile_vip_watch(now, wall, actions);
+            self.reconcile_vip_watch(now, actions);
             if self.inputs.own.eligible
                 && self.campaign.is_due(
                     now,
@@ -545,7 +545,7 @@ impl Controller {
             }
             return;
         }
-        self.lead(now, wall, actions);
+        self.lead(now, actions);
     }
 
     /// Updates the set of unreachable nodes. Returns the previous set if it changed.
@@ -579,8 +579,8 @@ impl Controller {
         }
     }
 
-    fn reconcile_vip_watch(&mut self, now: Instant, wall: Timestamp, actions: &mut Vec<Action>) {
-        let Some((wanted, reason)) = self.vip_watch.update(&context_of!(self), now, wall) else {
+    fn reconcile_vip_watch(&mut self, now: Instant, actions: &mut Vec<Action>) {
+        let Some((wanted, reason)) = self.vip_watch.update(&context_of!(self), now) else {
             return;
         };
         self.start_handover(now, Some(wanted.to), reason, actions);

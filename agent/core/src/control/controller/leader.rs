@@ -5,7 +5,7 @@ use super::owner::handover::Handover;
 use super::owner::{application, disks, handover_policy, successor, takeover};
 use super::{Action, Controller, DropReason, HandoverReason, NodeReport, Urgency, direct};
 use crate::base::id::{Epoch, NodeId};
-use crate::base::time::{Instant, Timestamp};
+use crate::base::time::Instant;
 use crate::control::lease::{Lease, LeaseGrants, LeaseRefusal};
 use crate::state::command::Command;
 use crate::state::events::typed::TypedEvent;
@@ -18,7 +18,7 @@ impl Controller {
     }
 
     /// Runs the part of a step that applies only to the leader.
-    pub(super) fn lead(&mut self, now: Instant, wall: Timestamp, actions: &mut Vec<Action>) {
+    pub(super) fn lead(&mut self, now: Instant, actions: &mut Vec<Action>) {
         if context_of!(self).lacks_write_quorum() {
             // The stall counts from when enough disks work again.
             self.leadership.log_moved = now;
@@ -26,7 +26,7 @@ impl Controller {
         self.check_quorum(now, actions);
         self.send_lease(now, actions);
         self.reconcile_ownership(now, actions);
-        self.reconcile_vip_watch(now, wall, actions);
+        self.reconcile_vip_watch(now, actions);
         self.advance_handover(now, actions);
         if self.ownership.holding().is_some() {
             self.health.start_due_checks(&self.inputs, now, actions);
@@ -40,11 +40,11 @@ impl Controller {
                 &context_of!(self),
                 &self.leadership.direct,
                 now,
-                wall,
                 actions,
             ) {
                 self.start_handover(now, Some(to), HandoverReason::Drained, actions);
             }
+            let wall = self.inputs.wall;
             let mut planned = std::mem::take(&mut self.planned);
             planned.reconcile(now, wall, &self.inputs.facts, || self.overlay(), actions);
             self.planned = planned;

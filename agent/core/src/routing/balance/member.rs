@@ -28,7 +28,7 @@ pub struct GroupClient<'a> {
 
 /// How suitable a member is for new clients, best first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Availability {
+enum Suitability {
     Healthy,
     /// In its hold-down period.
     HeldBack,
@@ -69,11 +69,11 @@ pub fn member(
         );
         let places = backend.places(|s| (request.excludes)(&backend.servers[s]));
         match places.iter().map(|s| backend.servers[*s].liveness).min() {
-            Some(Liveness::Heard) if member.held_back => Availability::HeldBack,
-            Some(Liveness::Heard) => Availability::Healthy,
-            Some(Liveness::MayBeCold) => Availability::MayBeCold,
-            Some(_) => Availability::Suspect,
-            None => Availability::None,
+            Some(Liveness::Heard) if member.held_back => Suitability::HeldBack,
+            Some(Liveness::Heard) => Suitability::Healthy,
+            Some(Liveness::MayBeCold) => Suitability::MayBeCold,
+            Some(_) => Suitability::Suspect,
+            None => Suitability::None,
         }
     };
     let pinned = members
@@ -83,23 +83,22 @@ pub fn member(
     if let Some((i, _)) = pinned.or_else(again) {
         return Some(group.members[*i].backend);
     }
-    let ranks: Vec<(usize, Availability)> = members.iter().map(|(i, _)| (*i, uses(*i))).collect();
+    let ranks: Vec<(usize, Suitability)> = members.iter().map(|(i, _)| (*i, uses(*i))).collect();
     let best = ranks.iter().map(|(_, rank)| *rank).min()?;
     // A client of a suspect server is diverted, within the same member if that has a better server.
     let stays = |own: &&ServerView| {
-        !(request.excludes)(own) && (!own.is_suspect() || best >= Availability::Suspect)
+        !(request.excludes)(own) && (!own.is_suspect() || best >= Suitability::Suspect)
     };
     if let Some((i, _)) = request.own.filter(stays).and_then(|own| with(own.id)) {
         return Some(group.members[*i].backend);
     }
-    let is_current = |(i, rank): &&(usize, Availability)| {
+    let is_current = |(i, rank): &&(usize, Suitability)| {
         let name = &routes.backends[group.members[*i].backend].name;
-        request.current == Some(name.as_str()) && *rank < Availability::Suspect
+        request.current == Some(name.as_str()) && *rank < Suitability::Suspect
     };
     let home_of_own = request.own.and_then(|own| with(own.id)).map(|(i, _)| *i);
-    let is_home_of_own = |(i, rank): &&(usize, Availability)| {
-        Some(*i) == home_of_own && *rank < Availability::Suspect
-    };
+    let is_home_of_own =
+        |(i, rank): &&(usize, Suitability)| Some(*i) == home_of_own && *rank < Suitability::Suspect;
     let stay = ranks.iter().find(is_current);
     if let Some((i, _)) = stay.or_else(|| ranks.iter().find(is_home_of_own)) {
         return Some(group.members[*i].backend);

@@ -203,7 +203,7 @@ impl Checks {
     /// Handles a failed quick probe of a server on an unreachable node.
     ///
     /// The machine may only be frozen, so the configured checks usually decide. The probes replace
-    /// the checks that only the silent node ran, at the same interval. Where clients cannot move one
+    /// the checks that only the unreachable node ran, at the same interval. Where clients cannot move one
     /// by one, every probe counts.
     pub fn on_suspect_failed(
         &mut self,

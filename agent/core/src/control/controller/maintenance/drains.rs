@@ -120,7 +120,6 @@ impl Drains {
         cx: &Context<'_>,
         planner: &Planner,
         now: Instant,
-        wall: Timestamp,
         actions: &mut Vec<Action>,
     ) -> Option<NodeId> {
         let (facts, pause) = (&cx.facts, scan_pause(cx.facts.server_ids.len()));
@@ -134,14 +133,14 @@ impl Drains {
             .node_admin
             .get(&node)
             .filter(|_| cx.is_draining_owner());
-        let overdue = own.filter(|drain| ended(drain, false, wall).is_some());
+        let overdue = own.filter(|drain| ended(drain, false, cx.wall).is_some());
         let to = overdue.and_then(|_| successor::choose(cx, Urgency::Planned));
         let owner = own.map(|_| DrainingOwner {
             node,
             is_idle: cx.local_connections() == Some(0),
             must_leave: to.is_some(),
         });
-        self.reconcile((now, wall), facts, &direct, owner, actions);
+        self.reconcile((now, cx.wall), facts, &direct, owner, actions);
         // Any other end leaves a state that causes the handover once it is committed.
         to.filter(|_| overdue.is_some_and(|drain| drain.then == Some(AdminState::Ready)))
     }

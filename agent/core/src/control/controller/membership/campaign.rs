@@ -1,4 +1,4 @@
-//! Starts an election as soon as the grant to a silent leader expires, one follower at a time.
+//! Starts an election as soon as the grant to an unreachable leader expires, one follower at a time.
 //!
 //! ```text
 //!   last Lease received     grant expires

@@ -49,11 +49,11 @@ pub struct Candidate {
     admin: AdminState,
     /// The only vote would have to cross an unstable link.
     may_stall_vote: bool,
+    /// The others could not reach it when it last owned the VIP, within the hold-down.
+    gave_up_vip: bool,
     /// It hears no other node on the segment. The owner may be the one in the wrong VLAN, so only
     /// an optional move refuses it.
     is_isolated: bool,
-    /// The others could not reach it when it last owned the VIP, within the hold-down.
-    gave_up_vip: bool,
     is_warming: bool,
     /// It has handed over for a lack of sockets. After a relapse, the VIP could not leave it again.
     lacked_sockets: bool,

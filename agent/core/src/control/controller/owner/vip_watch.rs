@@ -25,7 +25,7 @@ pub use ports::is_unused_in_range;
 
 use super::successor;
 use crate::base::id::{Epoch, NodeId};
-use crate::base::time::{Instant, Timestamp};
+use crate::base::time::Instant;
 use crate::control::controller::context::Context;
 use crate::control::controller::{HandoverReason, NodeReport, Urgency};
 use crate::control::vip_probe;
@@ -131,13 +131,8 @@ impl VipWatch {
     }
 
     /// Updates the verdict. Returns the handover that may make the VIP reachable.
-    pub fn update(
-        &mut self,
-        cx: &Context<'_>,
-        now: Instant,
-        wall: Timestamp,
-    ) -> Option<(VipMove, HandoverReason)> {
-        self.pauses.update(cx, now, wall);
+    pub fn update(&mut self, cx: &Context<'_>, now: Instant) -> Option<(VipMove, HandoverReason)> {
+        self.pauses.update(cx, now, cx.wall);
         let failing = match cx.ownership.holding() {
             Some(_) => &self.unreached,
             None => &cx.own.vip_probe.failures,
@@ -293,7 +288,7 @@ impl VipWatch {
                 .any(|(_, seen)| seen.gave_up && seen.failures.iter().any(is_current)),
             has_observers: !observers.is_empty(),
             lacks_observers,
-            // Standbys seem silent during a handover, but keep their failures.
+            // Standbys seem unreachable during a handover, but keep their failures.
             lacked_observers_at: (lacks_observers && !is_new)
                 .then_some(now)
                 .or(self.unobserved_at),
