@@ -45,6 +45,7 @@ impl StatusReply {
         if !self.is_stale() {
             return self;
         }
+        self.servers.iter_mut().for_each(|s| s.usability.clear());
         let servers = self.servers.iter_mut().map(|s| &mut s.status);
         let frontends = self.frontends.iter_mut().map(|f| &mut f.status);
         let members = self.groups.iter_mut().flat_map(|g| &mut g.members);

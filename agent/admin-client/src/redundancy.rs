@@ -90,7 +90,7 @@ impl<'a> Fallback<'a> {
 }
 
 /// Whether the server works for every frontend of its backend, also for a direct one.
-fn serves(server: &ServerStatus) -> bool {
+pub fn serves(server: &ServerStatus) -> bool {
     usability(server).works() && server.direct_problem().is_none()
 }
 

@@ -65,8 +65,16 @@ pub fn of_virtual_ips(status: &StatusReply) -> Label {
         UNKNOWN
     } else if status.holder.is_empty() || has_condition(status, "vip-down") {
         Label(Tone::Bad, "Down")
-    } else if has_condition(status, "vip-unreachable") {
-        // The fault may concern only one address or port.
+    } else if let Some(fault) = status
+        .conditions
+        .iter()
+        .find(|c| c.kind == "vip-unreachable")
+    {
+        // Among several services, the fault may concern only one address or port.
+        let is_only_service = status.virtual_ips.len() == 1 && status.frontends.is_empty();
+        if is_only_service && fault.severity == "crit" {
+            return Label(Tone::Bad, "Unreachable");
+        }
         Label(Tone::Warning, "May be unreachable")
     } else {
         Label(Tone::Good, "Available")

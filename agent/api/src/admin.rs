@@ -19,12 +19,14 @@ use ha_core::control::controller::Controller;
 use ha_core::model::{AdminState, StickyPolicy};
 use ha_core::routing::guard;
 use ha_core::state::command::{AdminChange, AdminTarget, Command, HealthOverride, Outcome};
+use ha_core::state::overlay::Overlay;
 use ha_core::state::stored_text::reword;
 use ha_core::state::{
     Facts, MaintenancePlan, PLAN_DURATION_MAX, PlanStep, PlannedMaintenance, Weight, placement,
 };
 use ha_proto::control as pb;
 use ha_proto::control::adjust_request::What;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Longest owner and purpose of the maintenance lock, in bytes.
@@ -79,7 +81,7 @@ pub(crate) async fn set_state(
     let can_confirm = r.asked.is_some() || r.expect_order.is_some();
     let takes_out = order.state != AdminState::Ready;
     if to == Destination::RaftLog && takes_out && !r.force {
-        let known = guard_last_server(cx, &facts, &target).await?;
+        let known = guard_last_server(cx, &target).await?;
         let checks = cx.ask_per_server(Controller::check_report).await;
         let is_unanswered = |id: ServerId| checks.get(&id).is_some_and(|c| c.is_unanswered);
         let short = known.shortages(&target, &order, began, is_unanswered);
@@ -104,14 +106,15 @@ pub(crate) async fn set_state(
     Ok(reply)
 }
 
-/// See [`guard::admit`].
-async fn guard_last_server(
-    cx: &Context,
-    facts: &Facts,
-    target: &AdminTarget,
-) -> Result<Facts, RequestError> {
+/// Refuses to take out the last server that works. Returns the state with the failed servers down.
+async fn guard_last_server(cx: &Context, target: &AdminTarget) -> Result<Arc<Facts>, RequestError> {
+    let facts = cx.consensus.facts();
     let overlay = cx.driver.ask(Controller::overlay).await.unwrap_or_default();
-    guard::admit(facts, &overlay, target).map_err(|refusal| rejection_error(&refusal))
+    let known = guard::with_failures(&facts, &overlay);
+    match guard::refusal(&facts, known.as_ref(), target) {
+        None => Ok(known.map_or(facts, Arc::new)),
+        Some(refusal) => Err(rejection_error(&refusal)),
+    }
 }
 
 /// The drain of a machine must not end the maintenance of some of its servers.
@@ -243,9 +246,23 @@ fn maintenance_plan(
 }
 
 /// All scheduled maintenance, earliest first.
-pub(crate) fn scheduled_maintenance(facts: &Facts) -> Vec<pb::PlannedMaintenance> {
-    let plans = facts.planned.iter();
-    plans.map(|p| plan_status(facts, p)).collect()
+pub(crate) fn scheduled_maintenance(
+    facts: &Facts,
+    overlay: &Overlay,
+    wall: Timestamp,
+) -> Vec<pb::PlannedMaintenance> {
+    let known = std::cell::LazyCell::new(|| guard::with_failures(facts, overlay));
+    let mut plans = Vec::new();
+    for plan in facts.planned.iter() {
+        let mut status = plan_status(facts, plan);
+        // The Raft log has no reason for a step that the owner has not proposed.
+        if plan.is_due(wall) && guard::refusal(facts, known.as_ref(), &plan.order.target).is_some()
+        {
+            status.waits = "the other servers of a backend are failing".to_owned();
+        }
+        plans.push(status);
+    }
+    plans
 }
 
 fn plan_status(facts: &Facts, plan: &PlannedMaintenance) -> pb::PlannedMaintenance {
@@ -278,6 +295,10 @@ pub(crate) async fn adjust(
         }
         Some(What::RunAction(_)) => {
             let node = cx.find_member(&r.target)?;
+            let earlier = cx.earlier_result(cx.env.clock.wall(), r.asked.as_ref());
+            if r.interrupts && !r.force && earlier.is_none() {
+                guard_last_server(cx, &AdminTarget::Node(node.id)).await?;
+            }
             adjust_other(cx, &r, manual_run_command(&r, node.id)?).await
         }
         _ => adjust_servers(cx, r, to).await,
@@ -325,7 +346,7 @@ async fn adjust_servers(
         Some(What::Override(o)) => {
             reason_fits(&o.reason)?;
             if to == Destination::RaftLog && !o.up && !r.force {
-                guard_last_server(cx, &facts, &AdminTarget::Servers(servers.clone())).await?;
+                guard_last_server(cx, &AdminTarget::Servers(servers.clone())).await?;
             }
             let until = Duration::from_millis(o.ends_after_ms);
             let order = HealthOverride {

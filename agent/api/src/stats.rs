@@ -167,7 +167,7 @@ impl StatsSources<'_> {
         let holds =
             self.snapshot.lease_until.is_some() || self.snapshot.contact.serves_since.is_some();
         let counts = (self.counters, &self.direct);
-        let shown = frontend_status(f, (self.facts, &self.routes), counts, holds);
+        let shown = frontend_status(f, &self.routes, counts, holds);
         let mode = mode_of(f);
         let row = pb::Stats {
             name: shown.name,

@@ -181,12 +181,12 @@ impl StatusService {
         let frontend = |f: &Frontend| {
             let heaviest = heaviest.get(&f.name);
             let view = routes.frontend(&f.name).filter(|_| is_owner);
-            let state = view.map(|view| snapshot.serving.of_service(facts, &snapshot.routes, view));
+            let state = view.map(|view| snapshot.serving.of_service(&snapshot.routes, view));
             pb::FrontendStatus {
                 availability: state.map_or("", |state| state.word()).to_owned(),
                 heaviest: heaviest.map_or_else(String::new, |(client, _)| client.to_string()),
                 heaviest_sessions: heaviest.map_or(0, |(_, sessions)| *sessions),
-                ..frontend_status(f, (facts, &routes), (&counters, &direct), owner.is_some())
+                ..frontend_status(f, &routes, (&counters, &direct), owner.is_some())
             }
         };
         let mut status = pb::StatusReply {
@@ -211,7 +211,7 @@ impl StatusService {
             active_version: facts.active_version.0,
             upgrade: upgrade_status(facts),
             endures: fault_tolerance(&self.cx, facts, &snapshot),
-            planned: scheduled_maintenance(facts),
+            planned: scheduled_maintenance(facts, &snapshot.overlay, wall),
             cluster: facts.config.name.clone(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             answered_by: self.cx.member.name.clone(),
@@ -433,14 +433,14 @@ fn by_name(facts: &Facts) -> Vec<&Member> {
 
 pub(crate) fn frontend_status(
     f: &Frontend,
-    (facts, routes): (&Facts, &NamedRoutes<'_>),
+    routes: &NamedRoutes<'_>,
     (counters, direct): (&ProxyCounters, &DirectCounts<'_>),
     held: bool,
 ) -> pb::FrontendStatus {
     let count = counters.frontends.get(&f.name).copied().unwrap_or_default();
     let full = f.maxconn > 0 && count.now >= f.maxconn;
     let mut servers = routes.behind(&f.name).flat_map(|b| &b.servers);
-    let is_forwarded_to = |s: &ServerView| !f.is_direct() || direct_problem(facts, s.id).is_none();
+    let is_forwarded_to = |s: &ServerView| !f.is_direct() || !s.has_direct_fault;
     let can_serve = servers.any(|s| s.accepts(ClientKind::Bound) && is_forwarded_to(s));
     let direct = direct.frontend(f).unwrap_or_default();
     let last = |away: RefusalCount| away.last.map_or_else(String::new, |c| c.to_string());
@@ -503,12 +503,7 @@ pub(crate) fn server_status(
     ];
     let gets_no_clients = direct.is_only_direct(&b.name) && direct_problem(facts, id).is_some();
     let warm_at = checks.and_then(|checks| checks.warm_at);
-    let is_cut_off = gets_no_clients && standing.up && standing.admin == AdminState::Ready;
-    let mut usability = snapshot.usabilities.get(&id).copied();
-    if is_cut_off {
-        // The routes do not know the faults of direct mode, because the proxy could still connect.
-        usability = Some(Usability::Down);
-    }
+    let usability = snapshot.usabilities.get(&id).copied();
     let direct = direct.server(place);
     let connections = direct.as_ref().and_then(|d| d.connections).unwrap_or(0);
     pb::ServerStatus {
@@ -521,7 +516,9 @@ pub(crate) fn server_status(
             Some(_) if place.address().is_none() && standing.admin != AdminState::Maintenance => {
                 ServerState::new(ServerMode::Down, ServerDetail::NotJoined).to_string()
             }
-            _ if is_cut_off => ServerState::new(ServerMode::Down, ServerDetail::Direct).to_string(),
+            _ if gets_no_clients && standing.up && standing.admin == AdminState::Ready => {
+                ServerState::new(ServerMode::Down, ServerDetail::Direct).to_string()
+            }
             _ => standing.status_text(checks.map(|checks| checks.status.as_str())),
         },
         admin: standing.admin.word().to_owned(),

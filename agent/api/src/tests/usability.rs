@@ -112,7 +112,7 @@ async fn all_readers_agree_through_a_stop_a_warm_up_and_a_drain() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn neither_an_override_nor_a_window_takes_out_the_last_server_that_works() {
+async fn no_override_restart_or_window_takes_out_the_last_server_that_works() {
     let mut cluster = start(CHECK).await;
     cut_power(&mut cluster).await;
     sleep(2 * SECOND).await;
@@ -122,6 +122,13 @@ async fn neither_an_override_nor_a_window_takes_out_the_last_server_that_works()
         ..Default::default()
     };
     cluster.admin(1).adjust(down).await.unwrap_err();
+    let restart = pb::AdjustRequest {
+        target: "node-1".to_owned(),
+        what: Some(pb::adjust_request::What::RunAction("restart".into())),
+        interrupts: true,
+        ..Default::default()
+    };
+    cluster.admin(1).adjust(restart).await.unwrap_err();
     let window = pb::PlanRequest {
         target: "app/a".to_owned(),
         from_ms: PausedClock.wall().0,
@@ -129,6 +136,8 @@ async fn neither_an_override_nor_a_window_takes_out_the_last_server_that_works()
         ..Default::default()
     };
     cluster.admin(1).plan(window).await.unwrap();
+    sleep(SECOND).await;
+    assert_ne!(cluster.status(1).await.planned[0].waits, "");
     sleep(45 * SECOND).await;
     let status = cluster.status(1).await;
     assert_eq!(status.servers[0].usability, "serving");
@@ -151,4 +160,13 @@ async fn the_badge_of_a_service_shows_an_outage_before_the_checks_do() {
         states::of_service(&status, &status.frontends[0]).0,
         Tone::Bad
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_standby_that_fails_its_check_is_no_fallback() {
+    let cluster = start(&format!("{CHECK}\nbalance = \"active-passive\"")).await;
+    cluster.set_failing(NODE_2.into(), true);
+    sleep(10 * SECOND).await;
+    assert!(cluster.status(1).await.servers[1].is_up());
+    assert!(!assert_agreement(&cluster, false, 4).await);
 }

@@ -12,8 +12,6 @@ use crate::base::id::ServerId;
 use crate::base::time::Instant;
 use crate::model::{PortRange, Protocol};
 use crate::routing::view::{BackendView, ClientKind, FrontendView, Routes, ServerView};
-use crate::state::Facts;
-use crate::state::direct::direct_problem;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::ops::Range;
@@ -83,19 +81,14 @@ impl Serving {
             .filter(|since| self.now >= *since + CRITICAL_AFTER)
     }
 
-    pub fn of_service(
-        &self,
-        facts: &Facts,
-        routes: &Routes,
-        frontend: &FrontendView,
-    ) -> Availability {
-        if let Some(since) = self.unserved_since(facts, routes, frontend, None) {
+    pub fn of_service(&self, routes: &Routes, frontend: &FrontendView) -> Availability {
+        if let Some(since) = self.unserved_since(routes, frontend, None) {
             return Availability::NoServer(since);
         }
         let listeners = &frontend.spec.listeners;
         let mut failed = BTreeMap::new();
         for port in listeners.iter().filter_map(single_tcp_port) {
-            if let Some(since) = self.unserved_since(facts, routes, frontend, Some(port)) {
+            if let Some(since) = self.unserved_since(routes, frontend, Some(port)) {
                 failed.insert(port, since);
             }
         }
@@ -124,7 +117,6 @@ impl Serving {
     /// Since when no server has served the frontend, or one `port` of it.
     fn unserved_since(
         &self,
-        facts: &Facts,
         routes: &Routes,
         frontend: &FrontendView,
         port: Option<u16>,
@@ -135,8 +127,7 @@ impl Serving {
             let record = self.servers.get(&server.id);
             let stopped_at = record.and_then(|record| record.stopped_at(port));
             let fails = record.is_some_and(|r| r.gets_clients) && stopped_at.is_some();
-            let is_cut_off =
-                frontend.spec.is_direct() && direct_problem(facts, server.id).is_some();
+            let is_cut_off = frontend.spec.is_direct() && server.has_direct_fault;
             if gets_clients(backend, server) && !is_cut_off && !fails {
                 return None;
             }

@@ -169,7 +169,7 @@ impl Controller {
         }
         debug_assert!(!cx.unreachable.contains(&cx.settings.me));
         // A node that does not answer for the VIP may be cut off itself, and blames no server.
-        debug_assert!(cx.answers_for_vip() || self.evidence.failing().is_empty());
+        debug_assert!(cx.answers_for_vip() || self.evidence.failing(&cx.facts).is_empty());
     }
 
     fn handle(&mut self, now: Instant, wall: Timestamp, event: Event) -> Vec<Action> {
@@ -425,8 +425,7 @@ impl Controller {
 
     /// The overlay for the next routes. Warming servers that it gives clients to keep them.
     pub fn next_overlay(&mut self) -> Overlay {
-        let mut overlay = self.overlay();
-        overlay.failing.clear();
+        let overlay = self.routing_overlay();
         self.findings.clone_from(&overlay.findings);
         self.early = health::last_resort::update(&self.inputs.facts, overlay.clone());
         Overlay {

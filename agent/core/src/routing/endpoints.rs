@@ -49,8 +49,7 @@ fn of_server(
     frontend: &Frontend,
     place: &Placement<'_>,
 ) -> Option<Endpoint> {
-    let forced = facts.adjusted.get(&place.id);
-    let forced = forced.and_then(|a| a.forced.as_ref()).map(|f| f.up);
+    let forced = facts.forced_health(place.id);
     let checked = overlay.health.get(&place.id).copied();
     let is_up = || facts.health.get(&place.id).is_none_or(|h| h.up);
     let asked_for = |port: u16| {

@@ -7,25 +7,29 @@ use crate::state::Facts;
 use crate::state::command::{AdminTarget, HealthOverride, Rejection};
 use crate::state::overlay::Overlay;
 
-/// Returns a copy of `facts` in which the servers that fail are down.
-///
-/// # Errors
-/// `target` has a backend's last server that works, and `apply` would not notice that. What `apply`
-/// refuses is left to it, because it also records why a maintenance window waits.
-pub fn admit(facts: &Facts, overlay: &Overlay, target: &AdminTarget) -> Result<Facts, Rejection> {
-    let mut failed = Routes::from_facts(facts, overlay).usabilities();
-    failed.retain(|_, usability| usability.fails());
-    let failed: Vec<_> = failed.into_keys().collect();
-    let mut known = facts.clone();
-    if !failed.is_empty() && facts.check_last_server(target).is_ok() {
-        // An override also covers a server without a check.
-        let down = HealthOverride {
-            up: false,
-            until: None,
-            reason: String::new(),
-        };
-        known.override_health(&failed, Some(&down), true, Timestamp::default(), "")?;
-        known.check_last_server(target)?;
+/// A copy of `facts` in which the servers that fail are down, or `None` if no server does.
+pub fn with_failures(facts: &Facts, overlay: &Overlay) -> Option<Facts> {
+    let mut failed = Vec::new();
+    for (id, usability) in Routes::from_facts(facts, overlay).usabilities() {
+        let is_uncommitted = overlay.health.get(&id) == Some(&false) && facts.is_up(id);
+        if usability.fails() || (is_uncommitted && !usability.works()) {
+            failed.push(id);
+        }
     }
-    Ok(known)
+    let mut known = (!failed.is_empty()).then(|| facts.clone())?;
+    // An override also covers a server without a check.
+    let down = HealthOverride {
+        up: false,
+        until: None,
+        reason: String::new(),
+    };
+    let result = known.override_health(&failed, Some(&down), true, Timestamp(0), "");
+    result.ok().map(|_| known)
+}
+
+/// Why `target` must stay in service by what is `known`. What `apply` refuses is left to it, because
+/// it also records why a maintenance window waits.
+pub fn refusal(facts: &Facts, known: Option<&Facts>, target: &AdminTarget) -> Option<Rejection> {
+    let refusal = known?.check_last_server(target).err()?;
+    facts.check_last_server(target).is_ok().then_some(refusal)
 }

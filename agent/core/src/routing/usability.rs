@@ -19,6 +19,8 @@ pub enum Usability {
     Failing,
     /// It answers no probe, and is only a last resort.
     Silent,
+    /// Direct mode cannot forward to it. The proxy may still connect.
+    DirectFault,
     /// It is drained or has the weight 0, and takes only its sticky clients.
     StickyOnly,
     /// It passes its checks, and gets clients after its warm-up.
@@ -30,12 +32,13 @@ pub enum Usability {
 
 impl Usability {
     /// The words of the API.
-    const WORDS: [(Self, &str); 9] = [
+    const WORDS: [(Self, &str); 10] = [
         (Self::Serving, "serving"),
         (Self::MayBeCold, "may-be-cold"),
         (Self::Suspect, "suspect"),
         (Self::Failing, "failing"),
         (Self::Silent, "silent"),
+        (Self::DirectFault, "direct-fault"),
         (Self::StickyOnly, "sticky-only"),
         (Self::Warming, "warming"),
         (Self::Down, "down"),
@@ -49,7 +52,7 @@ impl Usability {
 
     /// Whether it is up by its checks, although its clients fail.
     pub const fn fails(self) -> bool {
-        matches!(self, Self::Failing | Self::Silent)
+        matches!(self, Self::Failing | Self::Silent | Self::DirectFault)
     }
 
     pub fn word(self) -> &'static str {
@@ -70,23 +73,25 @@ impl ServerView {
             _ if !self.up || self.address.is_none() => Usability::Down,
             AdminState::Drain if self.sticky == StickyPolicy::Move => Usability::TakenOut,
             AdminState::Drain if self.cut.is_some() => Usability::TakenOut,
-            AdminState::Drain => Usability::StickyOnly,
-            AdminState::Ready if self.share == 0 => Usability::StickyOnly,
-            AdminState::Ready => match self.liveness {
-                Liveness::Silent | Liveness::Overdue => Usability::Silent,
-                _ if self.failing => Usability::Failing,
-                Liveness::Suspect => Usability::Suspect,
-                Liveness::MayBeCold => Usability::MayBeCold,
-                Liveness::Heard => Usability::Serving,
-            },
+            _ if self.is_silent() => Usability::Silent,
+            _ if self.is_draining() => Usability::StickyOnly,
+            _ if self.failing => Usability::Failing,
+            _ if self.has_direct_fault => Usability::DirectFault,
+            _ if self.is_suspect() => Usability::Suspect,
+            _ if self.liveness == Liveness::MayBeCold => Usability::MayBeCold,
+            _ => Usability::Serving,
         }
+    }
+
+    fn is_draining(&self) -> bool {
+        self.admin == AdminState::Drain || self.share == 0
     }
 
     /// Whether a session of such a client may try the server, if only as a last resort.
     pub fn accepts(&self, who: ClientKind) -> bool {
         let is_admitted = match self.usability() {
-            Usability::StickyOnly => who == ClientKind::Bound,
-            other => other.works() || other.fails(),
+            Usability::Warming | Usability::Down | Usability::TakenOut => false,
+            _ => who == ClientKind::Bound || !self.is_draining(),
         };
         // A usable spare gets no client while the servers that it stands in for are usable too.
         let is_in_reserve = self.substitute.is_some_and(|link| !link.now)

@@ -8,6 +8,7 @@ use crate::model::{
     AdminState, Backend, Balance, BindingMode, Frontend, Group, GroupBalance, OnDown, OnUp,
     Persistence, Pin, Protocol, SendProxy, Source, StickyPolicy,
 };
+use crate::state::direct::direct_problem;
 use crate::state::overlay::{EarlyService, Liveness, Overlay};
 use crate::state::server_status::StateCause;
 use crate::state::stick::{StickEntry, StickKey, StickTable};
@@ -121,6 +122,7 @@ pub struct ServerView {
     pub warms: bool,
     /// See [`Overlay::failing`].
     pub failing: bool,
+    pub has_direct_fault: bool,
     pub liveness: Liveness,
     /// Its ports that have been closed for so long that a sticky client does not retry them.
     pub overdue_ports: BTreeSet<u16>,
@@ -559,6 +561,7 @@ fn backend_view(facts: &Facts, b: &Backend, overlay: &Overlay) -> BackendView {
                 up,
                 warms: status.cause == StateCause::Checks && overlay.warms(facts, id),
                 failing: overlay.failing.contains(&id),
+                has_direct_fault: direct_problem(facts, id).is_some(),
                 liveness,
                 overdue_ports: found.overdue_ports.get(&id).cloned().unwrap_or_default(),
                 dead: found.dead.contains(&id),

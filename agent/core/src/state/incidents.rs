@@ -297,8 +297,7 @@ pub(crate) fn observed_health_at<'a>(facts: &'a Facts, mut place: Placement<'a>)
             None => break,
         }
     }
-    let forced = facts.adjusted.get(&place.id);
-    let forced_up = forced.and_then(|a| a.forced.as_ref()).is_some_and(|f| f.up);
+    let forced_up = facts.forced_health(place.id) == Some(true);
     match facts.health.get(&place.id) {
         Some(health) if !health.up && !forced_up => {
             if health.warms {

@@ -104,6 +104,7 @@ pub fn server(id: u32, at: SocketAddr) -> ServerView {
         up: true,
         warms: false,
         failing: false,
+        has_direct_fault: false,
         liveness: Liveness::Heard,
         overdue_ports: [].into(),
         dead: false,

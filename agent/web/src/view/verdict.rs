@@ -13,16 +13,23 @@ const SHOWN_MAX: usize = 3;
 const SERVICES_MAX: usize = 6;
 /// Stands in for `election_ms`, which an agent before 0.5 does not report.
 const ELECTION_MS: u64 = 4000;
+const JUST_FAILED: &str = "A service has just failed";
 
 /// The banner in one or two words, for the header of every page.
 pub fn summary(status: &StatusReply, now_ms: u64) -> (Tone, &'static str) {
     match Verdict::without_conditions(status).service {
-        Service::Well => (Tone::Good, "Healthy"),
-        Service::Degraded => (Tone::Warning, "Needs attention"),
+        Service::Well if !has_failed_service(status) => (Tone::Good, "Healthy"),
+        Service::Well | Service::Degraded => (Tone::Warning, "Needs attention"),
         Service::None => (Tone::Bad, "Outage"),
         Service::CutOff if may_be_electing(status, now_ms) => (Tone::Warning, "Failing over"),
         Service::CutOff | Service::Unknown => (Tone::Bad, "No quorum"),
     }
+}
+
+/// A badge shows an outage some seconds before it becomes a condition.
+fn has_failed_service(status: &StatusReply) -> bool {
+    let mut frontends = status.frontends.iter();
+    frontends.any(|f| of_service(status, f).0 == Tone::Bad)
 }
 
 /// Shortly after its last contact, a node cannot tell a failover from a loss of quorum.
@@ -81,17 +88,14 @@ fn service_states(status: &StatusReply) -> Markup {
 
 fn headline(status: &StatusReply, service: Service) -> String {
     let owner = &status.holder;
-    let mut frontends = status.frontends.iter();
-    let has_failed = frontends.any(|f| of_service(status, f).0 == Tone::Bad);
     let available = match (status.frontends.len(), status.virtual_ips.len()) {
         (0, 0) => "No service is configured yet".to_owned(),
         (0, 1) => format!("The floating IP is active on {owner}"),
         (0, _) => format!("The floating IPs are active on {owner}"),
-        // A badge shows an outage some seconds before it becomes a condition.
-        _ if has_failed => "A service has just failed".to_owned(),
         _ => "All services are available".to_owned(),
     };
     match service {
+        Service::Well if has_failed_service(status) => JUST_FAILED.to_owned(),
         Service::Well => available,
         Service::None => format!("Outage: {}", outage(status)),
         Service::CutOff | Service::Unknown => {
@@ -114,7 +118,8 @@ fn headline(status: &StatusReply, service: Service) -> String {
         Service::Degraded if status.frontends.iter().any(|f| f.is_full()) => {
             "Some clients must wait: a service is at its connection limit".to_owned()
         }
-        Service::Degraded if status.virtual_ips.is_empty() || has_failed => {
+        Service::Degraded if has_failed_service(status) => JUST_FAILED.to_owned(),
+        Service::Degraded if status.virtual_ips.is_empty() => {
             format!("{available}, and the cluster needs attention")
         }
         Service::Degraded => format!("{available}, but the cluster needs attention"),

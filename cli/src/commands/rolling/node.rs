@@ -1,5 +1,6 @@
 //! One node's step in a rolling run: drain, work, wait and set ready.
 
+use ha_admin_client::redundancy::serves;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -300,9 +301,7 @@ impl NodeStep<'_> {
         let look = |status: &StatusReply, _: u64| {
             let mut servers = status.servers.iter().filter(|s| up.contains(&s.path()));
             let application = status.application_on(self.node).filter(|_| had_application);
-            (servers.all(ServerStatus::serves_clients)
-                && application.is_none_or(|a| a.is_settled()))
-            .then_some(())
+            (servers.all(serves) && application.is_none_or(|a| a.is_settled())).then_some(())
         };
         let end = wait(
             self.ctx,
@@ -325,7 +324,7 @@ impl NodeStep<'_> {
 fn serving(status: &StatusReply, node: &str) -> Vec<String> {
     let servers = status.servers.iter();
     servers
-        .filter(|s| s.node == node && s.serves_clients())
+        .filter(|s| s.node == node && serves(s))
         .map(ServerStatus::path)
         .collect()
 }

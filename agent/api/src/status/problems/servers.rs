@@ -42,6 +42,7 @@ impl<'a> Grouping<'a> {
             (Usability::Down, StateCause::Override) => Cause::Forced,
             (Usability::Down, StateCause::Checks) if is_recovering => Cause::Recovering,
             (Usability::Down, StateCause::Checks) => Cause::Checks,
+            (Usability::DirectFault, _) => Cause::Other,
             (Usability::Warming, _) => Cause::Warmup,
             (usability, _) if usability.fails() => Cause::Checks,
             // The checks say UP before that change is committed.
@@ -215,7 +216,7 @@ impl<'a> Grouping<'a> {
                 (self.servers_of(backend), self.take(BackendDown, backend));
             let name = self.backend_name(backend);
             let has_direct_fault = |s: &&ServerStatus| {
-                s.state().detail == ServerDetail::Direct
+                self.usability(s) == Usability::DirectFault
                     || (s.is_up() && s.direct_problem().is_some())
             };
             let card = if servers.iter().any(has_direct_fault) {

@@ -35,7 +35,7 @@ impl Situation<'_> {
             }
         };
         for frontend in &self.routes.frontends {
-            match self.serving.of_service(self.facts, self.routes, frontend) {
+            match self.serving.of_service(self.routes, frontend) {
                 Availability::PortsDown(ports) => {
                     let name = &frontend.spec.name;
                     for (port, since) in ports {

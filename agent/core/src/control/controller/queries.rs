@@ -45,6 +45,13 @@ impl Controller {
 
     /// The local knowledge that the view adds to the replicated state.
     pub fn overlay(&self) -> Overlay {
+        Overlay {
+            failing: self.evidence.failing(&self.inputs.facts),
+            ..self.routing_overlay()
+        }
+    }
+
+    pub(super) fn routing_overlay(&self) -> Overlay {
         // A former leader must not keep showing the state of its own term.
         let health = if context_of!(self).runs_checks() {
             self.health.overlay()
@@ -53,7 +60,6 @@ impl Controller {
         };
         Overlay {
             findings: self.evidence.findings(&context_of!(self)),
-            failing: self.evidence.failing(),
             early: self.early.clone(),
             ..health
         }

@@ -164,7 +164,7 @@ impl Sample {
 
     fn frontend(&self, routes: &Routes, frontend: &FrontendView) -> ServiceSample {
         let spec = &frontend.spec;
-        let availability = self.serving.of_service(&self.facts, routes, frontend);
+        let availability = self.serving.of_service(routes, frontend);
         let last_gap = self.serving.last_gap(routes, frontend);
         // Another owner, or a server that has been removed, may have served until then.
         let earliest = match self.tenure {

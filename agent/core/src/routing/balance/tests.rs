@@ -41,6 +41,7 @@ pub(in crate::routing) fn server(id: u32, weight: u16) -> ServerView {
         up: true,
         warms: false,
         failing: false,
+        has_direct_fault: false,
         liveness: Liveness::Heard,
         overdue_ports: [].into(),
         dead: false,

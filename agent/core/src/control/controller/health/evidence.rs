@@ -75,6 +75,8 @@ struct ServerEvidence {
     /// The first failed connect since `worked_at`, to any port. Alone it proves nothing.
     first_failed_at: Option<Instant>,
     failures: BTreeMap<Part, Failure>,
+    /// Its latest scheduled check under this owner has failed.
+    has_failed_check: bool,
     /// Its check was edited, and may be mistaken until then.
     edited_until: Instant,
 }
@@ -131,14 +133,6 @@ impl Evidence {
             application_fails_since: failure.map(|(failed, owned)| failed.max(owned)),
             ..self.serving.clone()
         }
-    }
-
-    pub fn failing(&self) -> BTreeSet<ServerId> {
-        let failed = self.servers.iter().filter(|(_, s)| !s.failures.is_empty());
-        let failed = failed.map(|(id, _)| *id);
-        failed
-            .filter(|id| self.serving.failing_since(*id).is_some())
-            .collect()
     }
 
     /// Notes the checks that a new configuration has added or changed.

@@ -7,6 +7,7 @@ use crate::routing::guard;
 use crate::state::Facts;
 use crate::state::command::Command;
 use crate::state::overlay::Overlay;
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 
 /// The time of the last proposed step of each plan. A refused step is repeated too.
@@ -28,13 +29,14 @@ impl PlanScheduler {
         }
         self.0
             .retain(|number, _| facts.planned.iter().any(|p| p.number == *number));
+        let known = LazyCell::new(|| guard::with_failures(facts, &overlay()));
         for plan in facts.planned.iter().filter(|p| p.is_due(wall)) {
             let proposal = self.0.entry(plan.number).or_default();
             if !proposal.attempt(now, plan.next()) {
                 continue;
             }
             let has_ended = wall >= plan.order.until;
-            if has_ended || guard::admit(facts, &overlay(), &plan.order.target).is_ok() {
+            if has_ended || guard::refusal(facts, known.as_ref(), &plan.order.target).is_none() {
                 let number = plan.number;
                 actions.push(Action::Propose(Command::PlanDue { number }));
             }

@@ -103,7 +103,7 @@ impl Site {
     fn outage(&self) -> Option<Availability> {
         let routes = self.routes();
         let serving = self.0.c.serving(self.now());
-        let state = serving.of_service(self.0.c.facts(), &routes, &routes.frontends[0]);
+        let state = serving.of_service(&routes, &routes.frontends[0]);
         (state != Availability::Available).then_some(state)
     }
 }

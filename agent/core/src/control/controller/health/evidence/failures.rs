@@ -64,6 +64,9 @@ impl Evidence {
     ) {
         let facts = &*cx.facts;
         let began = self.now.since_boot().saturating_sub(result.took).into();
+        if purpose == CheckPurpose::Scheduled && self.owner_since.is_some() {
+            self.server(place.id).has_failed_check = !result.passed();
+        }
         if !self.counts(place, began) {
             return;
         }

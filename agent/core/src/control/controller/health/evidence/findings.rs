@@ -2,13 +2,16 @@
 //! of which nothing is known.
 
 use super::Evidence;
+use super::parts::client_ports;
+use crate::base::id::ServerId;
 use crate::control::carry_over::PERMIT;
 use crate::control::controller::context::Context;
 use crate::model::OnDown;
 use crate::routing::dispatch::TURN_AROUND;
 use crate::routing::jobs::SILENCE_MAX;
 use crate::state::overlay::{Findings, Liveness};
-use crate::state::placement;
+use crate::state::{Facts, placement};
+use std::collections::BTreeSet;
 
 impl Evidence {
     pub fn findings(&self, cx: &Context<'_>) -> Findings {
@@ -22,6 +25,29 @@ impl Evidence {
             found.dead.clone_from(&self.reported_dead);
         }
         found
+    }
+
+    /// The servers on which a client would fail, by the latest checks and connects.
+    pub fn failing(&self, facts: &Facts) -> BTreeSet<ServerId> {
+        let mut failing = BTreeSet::new();
+        for (&id, server) in &self.servers {
+            if server.failures.is_empty() && !server.has_failed_check {
+                continue;
+            }
+            // No outage is dated by the check of a spare or by an edited check, but both can fail.
+            let is_undated = !self.gets_clients(id) || self.now < server.edited_until;
+            let fails_check = server.has_failed_check && facts.forced_health(id).is_none();
+            let ports = placement::of(facts, id).map_or(Vec::new(), |p| client_ports(&p).collect());
+            let fails_ports =
+                !ports.is_empty() && ports.iter().all(|p| server.failures.contains_key(p));
+            if self.serving.failing_since(id).is_some()
+                || (is_undated && fails_check)
+                || fails_ports
+            {
+                failing.insert(id);
+            }
+        }
+        failing
     }
 
     /// A later finding replaces an earlier one, and is always worse.

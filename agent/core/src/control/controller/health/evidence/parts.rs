@@ -48,13 +48,18 @@ impl Part {
         if fails_check {
             return Effect::Server;
         }
-        let mut forwarded = place.listeners().filter_map(single_tcp_port);
-        if forwarded.any(|port| self == Part::Port(place.server.port.unwrap_or(port))) {
+        if client_ports(place).any(|port| port == self) {
             Effect::Port
         } else {
             Effect::None
         }
     }
+}
+
+/// The server's TCP ports to which clients are forwarded, apart from ranges.
+pub(super) fn client_ports(place: &Placement<'_>) -> impl Iterator<Item = Part> {
+    let ports = place.listeners().filter_map(single_tcp_port);
+    ports.map(|port| Part::Port(place.server.port.unwrap_or(port)))
 }
 
 /// The server's TCP ports without which its check cannot pass.

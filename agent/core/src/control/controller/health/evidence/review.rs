@@ -66,6 +66,7 @@ impl Evidence {
             self.previous_owner_until = self.now;
             for server in self.servers.values_mut() {
                 server.failures.clear();
+                server.has_failed_check = false;
             }
             for record in Arc::make_mut(&mut self.serving.servers).values_mut() {
                 record.forget_failures();
