@@ -9,7 +9,7 @@ use crate::base::network::Network;
 use crate::model::{AdminState, Balance, BindingMode, Frontend, PortRange};
 use crate::routing::balance::{Loads, RoundRobinStates, tests as fixtures};
 use crate::routing::view::{CutReason, Routes, Substitute};
-use crate::state::stick::StickIndex;
+use crate::state::stick::{StickEntry, StickIndex, StickKey};
 use crate::testing::binding;
 use StepResult as H;
 
