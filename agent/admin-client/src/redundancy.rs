@@ -59,7 +59,7 @@ impl<'a> Fallback<'a> {
     pub fn of(status: &StatusReply, backend: &str, rest: &[&'a ServerStatus]) -> Self {
         let usable = |names: &[&str]| -> Vec<&'a ServerStatus> {
             let all = rest.iter().copied();
-            all.filter(|s| names.contains(&s.backend.as_str()) && serves(s))
+            all.filter(|s| names.contains(&s.backend.as_str()) && usability(s).works())
                 .collect()
         };
         let own = usable(&[backend]);
@@ -89,11 +89,6 @@ impl<'a> Fallback<'a> {
     }
 }
 
-/// Whether the server works for every frontend of its backend, also for a direct one.
-pub fn serves(server: &ServerStatus) -> bool {
-    usability(server).works() && server.direct_problem().is_none()
-}
-
 /// Whether the server is passive, and would get clients once it is active.
 fn is_spare(status: &StatusReply, server: &ServerStatus) -> bool {
     server.is_passive()
@@ -120,7 +115,7 @@ fn serving_nodes(status: &StatusReply) -> BTreeMap<&str, BTreeSet<&str>> {
             .peekable();
         servers.peek()?;
         let nodes: Option<BTreeSet<&str>> = servers
-            .filter(|s| serves(s) || is_spare(status, s))
+            .filter(|s| usability(s).works() || is_spare(status, s))
             .map(|s| node_of.get(&s.id).copied())
             .collect();
         Some((frontend.backend.as_str(), nodes?))

@@ -177,6 +177,7 @@ pub fn usability(server: &ServerStatus) -> Usability {
     let has_failed = state.is_changing() && !has_passed && !server.awaits_first_check();
     match state.mode {
         ServerMode::Up if has_failed => Usability::Failing,
+        _ if state.is_up() && !server.serves_clients() => Usability::DirectFault,
         ServerMode::Up | ServerMode::Unchecked => Usability::Serving,
         ServerMode::Drain => Usability::StickyOnly,
         ServerMode::Down if state.detail == ServerDetail::Warmup => Usability::Warming,

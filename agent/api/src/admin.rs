@@ -109,8 +109,7 @@ pub(crate) async fn set_state(
 /// Refuses to take out the last server that works. Returns the state with the failed servers down.
 async fn guard_last_server(cx: &Context, target: &AdminTarget) -> Result<Arc<Facts>, RequestError> {
     let facts = cx.consensus.facts();
-    let overlay = cx.driver.ask(Controller::overlay).await.unwrap_or_default();
-    let known = guard::with_failures(&facts, &overlay);
+    let known = guard::with_failures(&facts, &cx.overlay().await);
     match guard::refusal(&facts, known.as_ref(), target) {
         None => Ok(known.map_or(facts, Arc::new)),
         Some(refusal) => Err(rejection_error(&refusal)),

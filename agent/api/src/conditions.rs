@@ -258,13 +258,13 @@ pub(crate) async fn watch_conditions(
                 write_log(severity, &line);
             }
         }
-        let overlay = cx.survivor_overlay().await;
-        if cx.is_survivor() && overlay != logged_overlay {
-            for (severity, line) in log::survivor_changes(&facts, &logged_overlay, &overlay) {
+        let before = std::mem::take(&mut logged_overlay);
+        if cx.is_survivor() {
+            logged_overlay = cx.overlay().await;
+            for (severity, line) in log::survivor_changes(&facts, &before, &logged_overlay) {
                 write_log(severity, &line);
             }
         }
-        logged_overlay = overlay;
         if logged.is_some() || standing.is_caught_up {
             logged = Some(facts);
         }

@@ -10,19 +10,16 @@ use crate::status::{frontend_status, server_status};
 use crate::tickle::Tickles;
 use ha_core::base::id::ServerId;
 use ha_core::base::time::{Instant, Timestamp};
-use ha_core::control::conditions::direct_problem;
-use ha_core::control::controller::{BackendAvailability, CheckSnapshot};
+use ha_core::control::controller::{BackendAvailability, CheckReport, Controller};
 use ha_core::model::check::{CheckResult, CheckStatus};
 use ha_core::model::{Backend, Frontend, Mode, PortRange, Protocol};
 use ha_core::routing::counters::{Counters, PeakCounter, SumCounter, TimingPhase};
 use ha_core::routing::named_routes::NamedRoutes;
 use ha_core::routing::proxy_stats::ProxyCounters;
-use ha_core::routing::view::BackendView;
 use ha_core::state::Facts;
 use ha_core::state::placement::{self, Placement};
 use ha_proto::ServerMode;
 use ha_proto::control as pb;
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,7 +31,7 @@ struct StatsSources<'a> {
     facts: &'a Facts,
     snapshot: &'a ControllerStatus,
     routes: NamedRoutes<'a>,
-    checks: &'a BTreeMap<ServerId, CheckSnapshot>,
+    checks: &'a BTreeMap<ServerId, CheckReport>,
     /// Backend outages, and the time at which they were read.
     outages: (Instant, &'a BTreeMap<String, BackendAvailability>),
     counters: &'a ProxyCounters,
@@ -83,8 +80,7 @@ impl StatsService {
         drop(turn);
         let (mut snapshot, outages) =
             snapshot.ok_or_else(|| RequestError::unavailable("the agent is stopping"))?;
-        let checks = self.cx.ask_per_server(|c, id| Some(c.check_snapshot(id)));
-        let checks = checks.await;
+        let checks = self.cx.ask_per_server(Controller::check_report).await;
         snapshot.survivor_changes = self.cx.survivor_changes().await;
         let facts = &self.cx.consensus.facts();
         let counters = self.counters.totals(of.as_ref().map(|m| m.id)).await;
@@ -196,12 +192,12 @@ impl StatsSources<'_> {
         let counted = counted.copied().unwrap_or_default();
         let view = self.routes.backend(&b.name);
         let is_only_direct = self.direct.is_only_direct(&b.name);
-        let has_problem = |id| is_only_direct && direct_problem(self.facts, id).is_some();
-        let usable = view.map_or_else(Vec::new, |v| usable(v, has_problem));
-        let all = || servers.iter().zip(&usable).filter(|(_, usable)| **usable);
-        let (active, backup) = (all().filter(|(s, _)| s.backup == 0), all());
-        let active = active.count() as u32;
-        let weight = all().map(|(s, _)| s.weight).sum();
+        let usable = view.map_or_else(Vec::new, |view| {
+            view.places(|i| is_only_direct && view.servers[i].has_direct_fault)
+        });
+        let rows = usable.iter().filter_map(|i| servers.get(*i));
+        let active = rows.clone().filter(|s| s.backup == 0).count() as u32;
+        let weight = rows.map(|s| s.weight).sum();
         let (now, outages) = self.outages;
         let known = outages.get(&b.name);
         let for_s = known.map_or(0, |o| now.saturating_since(o.since).as_secs());
@@ -209,7 +205,7 @@ impl StatsSources<'_> {
         let backend = pb::Stats {
             name: b.name.clone(),
             id,
-            status: if usable.contains(&true) { "UP" } else { "DOWN" }.to_owned(),
+            status: if usable.is_empty() { "DOWN" } else { "UP" }.to_owned(),
             mode: mode.to_owned(),
             balance: b.balance.word().to_owned(),
             queue: counted.queued,
@@ -218,7 +214,7 @@ impl StatsSources<'_> {
             weight,
             weight_configured: weight,
             active,
-            backup: backup.count() as u32 - active,
+            backup: usable.len() as u32 - active,
             check_downs: counted.numbers.sum(SumCounter::Downs),
             changed_s: for_s,
             downtime_s: counted.numbers.sum(SumCounter::DownMs) / 1000 + down_now,
@@ -242,9 +238,9 @@ impl StatsSources<'_> {
         let counted = counted.copied().unwrap_or_default();
         let checks = self.checks.get(&place.id).cloned().unwrap_or_default();
         let checked = place.check().is_some() && !s.state().is_in_maintenance();
-        let last = checks.last.as_ref().filter(|_| checked);
+        let last = checks.result.as_ref().filter(|_| checked);
         let [check_health, check_rise, check_fall] =
-            checks.health.filter(|_| checked).unwrap_or_default();
+            checks.scale.filter(|_| checked).unwrap_or_default();
         let health = self.facts.health.get(&place.id);
         // A survivor's verdicts are left out, because the counter would fall when they change.
         let down_since = health.filter(|h| !h.up).map(|h| h.since);
@@ -357,20 +353,6 @@ fn with_direct(mut row: pb::Stats, count: Option<Count>) -> pb::Stats {
         row.sessions_unknown = count.is_partial;
     }
     row
-}
-
-/// Whether each server can receive clients. A server with a problem counts as down.
-fn usable(view: &BackendView, has_problem: impl Fn(ServerId) -> bool) -> Vec<bool> {
-    let mut view = Cow::Borrowed(view);
-    for i in 0..view.servers.len() {
-        if has_problem(view.servers[i].id) {
-            view.to_mut().servers[i].up = false;
-        }
-    }
-    let places = view.places(|_| false);
-    (0..view.servers.len())
-        .map(|i| places.contains(&i))
-        .collect()
 }
 
 fn word(last: &CheckResult) -> &'static str {

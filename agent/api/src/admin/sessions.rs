@@ -78,7 +78,7 @@ impl SessionService {
             offset: r.offset as usize,
             limit: limit.min(DEVICES_MAX) as usize,
         };
-        let overlay = cx.survivor_overlay().await;
+        let overlay = cx.overlay().await;
         let permit = self.sorter.reserve(true)?;
         let direct = self
             .direct
@@ -277,7 +277,7 @@ pub(crate) async fn endpoints(
         let text = format!("unknown frontend {}: {there}", r.frontend);
         RequestError::not_found(text)
     })?;
-    let overlay = cx.survivor_overlay().await;
+    let overlay = cx.overlay().await;
     let endpoints = endpoints::of(&facts, &overlay, frontend).into_iter();
     let endpoint = |e: endpoints::Endpoint| pb::Endpoint {
         address: e.address.to_string(),

@@ -93,7 +93,7 @@ fn pin_of(facts: &Facts, b: &BackendView, client: IpAddr) -> Option<pb::PinInfo>
     Some(pb::PinInfo {
         backend: b.name.clone(),
         server: format!("{}/{}", b.name, server.name),
-        usable: server.accepts(ClientKind::Bound),
+        usable: server.accepts(ClientKind::Bound) && !server.is_silent(),
         clients: clients.to_string(),
         by: given.map_or_else(String::new, |pin| pin.by.clone()),
         since_ms: given.map_or(Timestamp(0), |pin| pin.since).0,
@@ -168,15 +168,7 @@ pub(super) async fn whereis(
     let client = client_address(&r.client)?;
     let applied = cx.consensus.read();
     let now = cx.env.clock.expiry_time();
-    let overlay = Overlay {
-        early: cx
-            .driver
-            .ask(|c| c.overlay().early)
-            .await
-            .unwrap_or_default(),
-        ..cx.survivor_overlay().await
-    };
-    let routes = Routes::from_facts(&applied.facts, &overlay);
+    let routes = Routes::from_facts(&applied.facts, &cx.overlay().await);
     let keys: Vec<IpAddr> = routes
         .backends
         .iter()
@@ -189,7 +181,7 @@ pub(super) async fn whereis(
         let names = applied.facts.server_name(e.server);
         let name = names.map_or_else(|| e.server.to_string(), |(b, s)| format!("{b}/{s}"));
         let view = routes.server(e.server);
-        let usable = view.is_some_and(|(_, s)| s.accepts(ClientKind::Bound));
+        let usable = view.is_some_and(|(_, s)| s.accepts(ClientKind::Bound) && !s.is_silent());
         binding_info(k, e, name, usable, now)
     });
     let bindings: Vec<_> = found.collect();

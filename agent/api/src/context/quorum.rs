@@ -184,16 +184,10 @@ impl Context {
         *self.driver.survivor().borrow()
     }
 
-    /// The check results of a survivor, which it cannot replicate. Empty on any other node.
-    pub(crate) async fn survivor_overlay(&self) -> Overlay {
-        match self.is_survivor() {
-            true => self
-                .driver
-                .ask(Controller::overlay)
-                .await
-                .unwrap_or_default(),
-            false => Overlay::default(),
-        }
+    /// What this node knows of the servers beyond the replicated state.
+    pub(crate) async fn overlay(&self) -> Overlay {
+        let overlay = self.driver.ask(Controller::overlay).await;
+        overlay.unwrap_or_default()
     }
 
     /// When a survivor's checks last changed each server's health. Empty on any other node.
@@ -201,7 +195,9 @@ impl Context {
         if !self.is_survivor() {
             return BTreeMap::new();
         }
-        let changes = self.ask_per_server(Controller::health_changed_at).await;
+        let changes = self
+            .ask_per_server(|c, id| c.check_report(id)?.changed_at)
+            .await;
         let (boot, wall) = (self.env.clock.now(), self.env.clock.wall());
         let dated = |(id, at)| (id, ClockReading { boot, wall }.wall_at(at));
         changes.into_iter().map(dated).collect()

@@ -274,14 +274,10 @@ impl Situation<'_> {
 
     /// The announced fault whose end only a standby can confirm.
     fn announced_probe_fault(&self) -> Option<(Severity, String)> {
-        let events = self.facts.known_events();
-        let notes = events.filter_map(|event| event.what.condition(ConditionKind::VipUnreachable));
-        let note = notes.filter(|note| note.subject != ROUTES).last()?;
-        let has_vips = !self.facts.config.virtual_ips.is_empty();
-        (has_vips && !note.has_ended).then(|| {
-            let text = format!("no standby has confirmed a repair since: {}", note.text);
-            (note.severity, text)
-        })
+        let open = self.facts.open_notes(ConditionKind::VipUnreachable);
+        let note = open.values().find(|note| note.subject != ROUTES)?;
+        let text = format!("no standby has confirmed a repair since: {}", note.text);
+        (!self.facts.config.virtual_ips.is_empty()).then_some((note.severity, text))
     }
 
     fn backend(&self, backend: &BackendView) -> Option<Condition> {

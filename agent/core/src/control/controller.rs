@@ -58,7 +58,7 @@ pub use event::{CheckPurpose, Event, NodeReport, RaftRole, RaftStatus, Stalls, S
 use health::ServerHealth;
 use health::backend_downtime::AvailabilityTracker;
 pub use health::backend_downtime::BackendAvailability;
-pub use health::checks::{CheckCounts, CheckReport, CheckSnapshot};
+pub use health::checks::{CheckCounts, CheckReport};
 use health::evidence::Evidence;
 use inputs::Inputs;
 use leadership::Leadership;
@@ -181,13 +181,9 @@ impl Controller {
             .observe(&context_of!(self), &self.health, now, &event);
         let is_routine_renewal = self.is_routine_renewal(&event);
         match event {
+            // These are at most evidence.
             Event::Tick | Event::ServerHeard { .. } | Event::DeadServers(_) => {}
-            Event::ClientConnect(_)
-            | Event::VipCheckFailing(_)
-            | Event::Checked {
-                purpose: CheckPurpose::Port(_) | CheckPurpose::Repeat,
-                ..
-            } => {}
+            Event::ClientConnect(_) | Event::VipCheckFailing(_) => {}
             Event::Raft(status) => self.on_raft(now, status, &mut actions),
             Event::Applied(facts) => self.on_applied(now, facts, &mut actions),
             Event::LeaseAnswered {
@@ -255,37 +251,25 @@ impl Controller {
                 return actions;
             }
             Event::Checked {
-                purpose: CheckPurpose::Suspicion,
-                result,
-                ..
-            } if !result.is_verdict() => {}
-            Event::Checked {
                 server,
-                purpose: CheckPurpose::Suspicion,
+                purpose,
                 result,
             } => {
-                self.health.on_suspect_probed(
-                    &context_of!(self),
-                    now,
-                    server,
-                    result,
-                    &mut actions,
-                );
+                let cx = &context_of!(self);
+                let health = &mut self.health;
+                match purpose {
+                    CheckPurpose::Scheduled => {
+                        health.on_checked(cx, now, server, result, &mut actions)
+                    }
+                    CheckPurpose::AgentCheck => {
+                        health.on_agent_check(cx, now, server, &result, &mut actions)
+                    }
+                    CheckPurpose::Suspicion if result.is_verdict() => {
+                        health.on_suspect_probed(cx, now, server, result, &mut actions)
+                    }
+                    CheckPurpose::Suspicion | CheckPurpose::Port(_) | CheckPurpose::Repeat => {}
+                }
             }
-            Event::Checked {
-                server,
-                purpose: CheckPurpose::Scheduled,
-                result,
-            } => self
-                .health
-                .on_checked(&self.inputs, now, server, result, &mut actions),
-            Event::Checked {
-                server,
-                purpose: CheckPurpose::AgentCheck,
-                result,
-            } => self
-                .health
-                .on_agent_check(&self.inputs, now, server, &result, &mut actions),
             Event::DirectProbed { server, result } => {
                 self.leadership.direct.on_probed(now, server, result)
             }

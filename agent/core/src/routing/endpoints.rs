@@ -1,7 +1,8 @@
 //! Endpoint lists for clients that try several addresses in turn: the virtual IPs first, then the
 //! available servers, then the rest.
 
-use crate::model::{AdminState, Frontend};
+use crate::model::Frontend;
+use crate::routing::view::Routes;
 use crate::state::Facts;
 use crate::state::overlay::Overlay;
 use crate::state::placement::{self, Placement};
@@ -30,10 +31,11 @@ pub fn of(facts: &Facts, overlay: &Overlay, frontend: &Frontend) -> Vec<Endpoint
         name: v.name.clone(),
         serves: facts.owner.is_some(),
     });
+    let usabilities = Routes::from_facts(facts, overlay).usabilities();
     let behind = facts.config.backends_behind(frontend);
     let servers = placement::all(facts).filter(|p| behind.contains(&p.backend.name.as_str()));
     let mut servers: Vec<Endpoint> = servers
-        .filter_map(|p| of_server(facts, overlay, frontend, &p))
+        .filter_map(|p| of_server(frontend, &p, usabilities.get(&p.id)?.works()))
         .collect();
     // The sort is stable, so equal servers keep their configured order.
     servers.sort_by_key(|e| !e.serves);
@@ -43,25 +45,16 @@ pub fn of(facts: &Facts, overlay: &Overlay, frontend: &Frontend) -> Vec<Endpoint
     all
 }
 
-fn of_server(
-    facts: &Facts,
-    overlay: &Overlay,
-    frontend: &Frontend,
-    place: &Placement<'_>,
-) -> Option<Endpoint> {
-    let forced = facts.forced_health(place.id);
-    let checked = overlay.health.get(&place.id).copied();
-    let is_up = || facts.health.get(&place.id).is_none_or(|h| h.up);
+fn of_server(frontend: &Frontend, place: &Placement<'_>, serves: bool) -> Option<Endpoint> {
     let asked_for = |port: u16| {
         let mut listeners = frontend.listeners.iter();
         listeners.all(|l| (l.first, l.last) == (port, port))
     };
-    let admin = facts.effective_admin(place.id, place.node_id()).state;
     Some(Endpoint {
         address: place.address()?,
         port: place.server.port.filter(|port| !asked_for(*port)),
         name: place.name(),
-        serves: forced.or(checked).unwrap_or_else(is_up) && admin == AdminState::Ready,
+        serves,
     })
 }
 
@@ -69,8 +62,8 @@ fn of_server(
 mod tests {
     use super::*;
     use crate::base::id::ServerId;
-    use crate::model::VirtualIp;
     use crate::model::check::HealthReason;
+    use crate::model::{AdminState, VirtualIp};
     use crate::state::ClusterState;
     use crate::state::command::{AdminTarget, Command};
     use crate::testing::*;

@@ -516,7 +516,7 @@ impl BackendView {
     }
 }
 
-fn backend_view(facts: &Facts, b: &Backend, overlay: &Overlay) -> BackendView {
+pub(crate) fn backend_view(facts: &Facts, b: &Backend, overlay: &Overlay) -> BackendView {
     let on_down = match (b.on_down, b.balance) {
         // A job on the former active server would keep two servers in use.
         (OnDown::Finish, Balance::ActivePassive) => OnDown::Purge,

@@ -12,7 +12,7 @@ use super::{Facts, plain};
 use crate::base::time::Timestamp;
 use crate::model::AdminState;
 use crate::state::command::{AdminChange, AdminTarget, CommandResult, Outcome, Rejection};
-use crate::state::events::{EventKind, EventTarget};
+use crate::state::events::EventKind;
 use crate::state::{AdminRecord, stored_text};
 use serde::Serialize;
 use std::sync::Arc;
@@ -251,22 +251,6 @@ impl Facts {
         };
         self.event(at, event, by);
         Arc::make_mut(&mut self.planned).retain(|p| p.number != plan.number);
-    }
-
-    /// Whether the server or its node is in planned maintenance now, so that it should raise no
-    /// alert.
-    pub fn is_planned_out(&self, server: &str) -> bool {
-        let mut begun = self.planned.iter().filter(|p| p.step != PlanStep::Planned);
-        begun.any(|p| {
-            let names = self.servers_of(&p.order.target).unwrap_or_default();
-            names.iter().any(|name| name == server)
-        })
-    }
-
-    /// Whether the node is in planned maintenance now.
-    pub fn is_node_planned_out(&self, node: &str) -> bool {
-        let mut begun = self.planned.iter().filter(|p| p.step != PlanStep::Planned);
-        begun.any(|p| self.target_names(&p.order.target) == EventTarget::Node(node.to_owned()))
     }
 }
 

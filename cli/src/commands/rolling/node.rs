@@ -1,6 +1,6 @@
 //! One node's step in a rolling run: drain, work, wait and set ready.
 
-use ha_admin_client::redundancy::serves;
+use ha_admin_client::states::usability;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -301,7 +301,8 @@ impl NodeStep<'_> {
         let look = |status: &StatusReply, _: u64| {
             let mut servers = status.servers.iter().filter(|s| up.contains(&s.path()));
             let application = status.application_on(self.node).filter(|_| had_application);
-            (servers.all(serves) && application.is_none_or(|a| a.is_settled())).then_some(())
+            (servers.all(|s| usability(s).works()) && application.is_none_or(|a| a.is_settled()))
+                .then_some(())
         };
         let end = wait(
             self.ctx,
@@ -324,7 +325,7 @@ impl NodeStep<'_> {
 fn serving(status: &StatusReply, node: &str) -> Vec<String> {
     let servers = status.servers.iter();
     servers
-        .filter(|s| s.node == node && serves(s))
+        .filter(|s| s.node == node && usability(s).works())
         .map(ServerStatus::path)
         .collect()
 }

@@ -215,11 +215,8 @@ impl<'a> Grouping<'a> {
             let (servers, mut symptoms) =
                 (self.servers_of(backend), self.take(BackendDown, backend));
             let name = self.backend_name(backend);
-            let has_direct_fault = |s: &&ServerStatus| {
-                self.usability(s) == Usability::DirectFault
-                    || (s.is_up() && s.direct_problem().is_some())
-            };
-            let card = if servers.iter().any(has_direct_fault) {
+            let mut answers = servers.iter().map(|s| self.usability(s));
+            let card = if answers.any(|answer| answer == Usability::DirectFault) {
                 Card {
                     cause: symptoms[0].text.clone(),
                     ..words(

@@ -42,10 +42,8 @@ impl Situation<'_> {
     }
 
     fn is_announced_as_unpolled(&self, node: &str) -> bool {
-        let events = self.facts.known_events();
-        let notes = events.filter_map(|event| event.what.condition(ConditionKind::ProbeMissing));
-        let last = notes.filter(|note| note.subject == node).last();
-        last.is_some_and(|note| !note.has_ended)
+        let open = self.facts.open_notes(ConditionKind::ProbeMissing);
+        open.contains_key(node)
     }
 }
 

@@ -6,9 +6,8 @@ use super::membership::{absence, voters};
 use super::owner::handover::Handover;
 use super::owner::{disks, handover_policy, successor, vip_watch};
 use super::{
-    BackendAvailability, CheckCounts, CheckReport, CheckSnapshot, Controller, FaultTolerance,
-    LagPolicy, NodeReport, OwnerState, RaftStatus, TakeoverRefusal, Urgency, VoterChangeRefusal,
-    direct,
+    BackendAvailability, CheckCounts, CheckReport, Controller, FaultTolerance, LagPolicy,
+    NodeReport, OwnerState, RaftStatus, TakeoverRefusal, Urgency, VoterChangeRefusal, direct,
 };
 use crate::base::id::{NodeId, ServerId};
 use crate::base::time::Instant;
@@ -90,24 +89,7 @@ impl Controller {
             .filter(|_| is_unexplained)
     }
 
-    /// When this node's checks last changed a server's health.
-    pub fn health_changed_at(&self, server: ServerId) -> Option<Instant> {
-        self.health.checks().changed_at(server)
-    }
-
-    /// This node's check counters for a server, and its last result while it runs the checks.
-    pub fn check_snapshot(&self, server: ServerId) -> CheckSnapshot {
-        let snapshot = self.health.checks().snapshot(server);
-        match context_of!(self).runs_checks() {
-            true => snapshot,
-            false => CheckSnapshot {
-                counts: snapshot.counts,
-                ..CheckSnapshot::default()
-            },
-        }
-    }
-
-    /// The check counters alone. They are shared, because callers read them every second.
+    /// The check counters. They are shared, because callers read them every second.
     pub fn check_counts(&self) -> Arc<BTreeMap<ServerId, CheckCounts>> {
         self.health.checks().counted()
     }

@@ -367,11 +367,6 @@ impl Checks {
             .collect()
     }
 
-    /// When this node's verdict on a server last changed.
-    pub fn changed_at(&self, server: ServerId) -> Option<Instant> {
-        self.watched.get(&server)?.changed_at
-    }
-
     /// A server that this node cannot check, for a lack of sockets.
     pub fn starved_server(&self) -> Option<ServerId> {
         let is_skipped = |id: &ServerId| self.watched.get(id).is_some_and(|w| w.skipped.is_some());
@@ -415,16 +410,6 @@ impl Checks {
         let known = |id: &ServerId| after.health.contains_key(id);
         all.retain(|id, _| known(id) || self.watched.contains_key(id));
     }
-
-    /// Empty for a server that is not checked and has no counters.
-    pub fn snapshot(&self, server: ServerId) -> CheckSnapshot {
-        let run = self.watched.get(&server).map(|watched| &watched.here);
-        CheckSnapshot {
-            counts: self.counts.get(&server).copied().unwrap_or_default(),
-            last: run.and_then(|run| run.last().cloned()),
-            health: run.map(|run| run.health().scale()),
-        }
-    }
 }
 
 /// The checked servers with their effective checks.
@@ -441,15 +426,6 @@ pub struct CheckCounts {
     pub downs: u64,
     /// Total length of the downtimes that have ended.
     pub down_for: Duration,
-}
-
-/// The state of a server's checks at one moment.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct CheckSnapshot {
-    pub counts: CheckCounts,
-    pub last: Option<CheckResult>,
-    /// HAProxy's `check_health`, `rise` and `fall`. `None` if this node does not check the server.
-    pub health: Option<[u16; 3]>,
 }
 
 fn note_failure(counts: &mut Arc<BTreeMap<ServerId, CheckCounts>>, server: ServerId) {

@@ -3,12 +3,10 @@
 
 use super::age::Age;
 use crate::base::time::{Instant, Timestamp};
-use crate::model::{AdminState, Backend, Group};
+use crate::model::{Backend, Group};
+use crate::routing::view::{ClientKind, backend_view};
 use crate::state::Facts;
 use crate::state::overlay::Overlay;
-use crate::state::placement::{self, Placement};
-use crate::state::server_status;
-use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -87,34 +85,14 @@ impl HoldDown {
         overlay: &Overlay,
         backend: &Backend,
     ) -> MemberState {
-        let stand = |place: &Placement<'_>| server_status::of(facts, overlay, place);
-        let serves = |place: &Placement<'_>| {
-            let status = stand(place);
-            status.up && status.admin != AdminState::Maintenance && place.address().is_some()
-        };
-        // A substitute counts only while its primary is not serving.
-        let serving = LazyCell::new(|| {
-            let serving = placement::in_backend(facts, backend).filter(|p| serves(p));
-            BTreeSet::from_iter(serving.map(|p| p.server.name.as_str()))
-        });
-        let is_idle = |place: &Placement<'_>| {
-            let of = place.server.instead_of.as_deref();
-            of.is_some_and(|of| serving.contains(of))
-        };
-        let usable = placement::in_backend(facts, backend).filter(|place| {
-            let status = stand(place);
-            serves(place)
-                && status.admin == AdminState::Ready
-                && status.share > 0
-                && !is_idle(place)
-        });
+        let view = backend_view(facts, backend, overlay);
+        let usable = view.servers.iter().filter(|s| s.accepts(ClientKind::New));
         // The recovery may predate this VIP owner, so use the earliest replicated time of a usable
         // server.
         let by_log = |id| facts.health.get(&id).map_or(Timestamp(0), |h| h.since);
         let known = self.members.get(&backend.name);
-        let Some(by_log) = usable.map(|place| by_log(place.id)).min() else {
-            let mut places = placement::in_backend(facts, backend);
-            let nowhere = places.all(|place| place.address().is_none());
+        let Some(by_log) = usable.map(|server| by_log(server.id)).min() else {
+            let nowhere = view.servers.iter().all(|server| server.address.is_none());
             return match known {
                 None | Some(MemberState::NotJoined) if nowhere => MemberState::NotJoined,
                 _ => MemberState::Unusable,

@@ -159,12 +159,11 @@ mod tests {
         let waits =
             |e: &&crate::state::events::EventRecord| e.what.to_string().contains(" waits: ");
         assert_eq!(facts.events.kept().filter(waits).count(), 1, "once");
-        assert!(!facts.is_planned_out("b/s2"));
+        assert_eq!(facts.admin_of(node(2)), AdminState::Ready);
         night.set(3.0, 3, AdminState::Ready);
         night.pass(3.0, 3.5);
         let facts = &night.state.facts;
-        assert!(facts.is_planned_out("b/s2") && !facts.is_planned_out("b/s1"));
-        assert!(facts.is_node_planned_out("node-2"));
+        assert_eq!(facts.admin_of(node(2)), AdminState::Maintenance);
         night.pass(3.5, 5.0);
         let expected = [
             (0.0, AdminState::Ready),

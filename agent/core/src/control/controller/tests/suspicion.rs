@@ -125,7 +125,6 @@ fn a_former_leader_does_not_report_the_checks_of_its_term() {
     assert!(node.c.check_report(SERVER).is_some());
     node.feed(Event::Raft(Node::news(RaftRole::Follower, 6, 6)));
     assert_eq!(node.c.check_report(SERVER), None);
-    assert_eq!(node.c.check_snapshot(SERVER).health, None);
     node.applied(Command::Health(vec![HealthChange {
         server: SERVER,
         up: false,

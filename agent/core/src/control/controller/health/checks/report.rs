@@ -3,7 +3,7 @@
 use super::{Checks, NodeVerdict};
 use crate::base::id::ServerId;
 use crate::base::time::Instant;
-use crate::model::check::HealthReason;
+use crate::model::check::{CheckResult, HealthReason};
 
 /// Characters of the last result that a table shows. Events have the full text.
 const SHOWN_MAX: usize = 80;
@@ -23,12 +23,22 @@ pub struct CheckReport {
     pub is_recovering: bool,
     /// The expected end of its running warm-up.
     pub warm_at: Option<Instant>,
+    /// When this node's verdict last changed.
+    pub changed_at: Option<Instant>,
+    /// This node's own last result, and HAProxy's `check_health`, `rise` and `fall`.
+    pub result: Option<CheckResult>,
+    pub scale: Option<[u16; 3]>,
 }
 
 impl Checks {
     pub fn report(&self, server: ServerId) -> Option<CheckReport> {
         let watched = self.watched.get(&server)?;
-        let mut report = CheckReport::default();
+        let mut report = CheckReport {
+            changed_at: watched.changed_at,
+            result: watched.here.last().cloned(),
+            scale: Some(watched.here.health().scale()),
+            ..CheckReport::default()
+        };
         if let NodeVerdict::Down(why) = &watched.node {
             report.status = "DOWN".to_owned();
             report.last = why.to_string();

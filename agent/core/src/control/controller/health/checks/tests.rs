@@ -515,7 +515,7 @@ fn check_counters_span_all_terms() {
     let fall = u64::from(before.config.backends[0].check.as_ref().unwrap().fall);
     // A server that has never been up is one failure from down. Later failures change nothing.
     fails(&mut checks, 5);
-    assert_eq!(checks.snapshot(id).counts.failures, 1);
+    assert_eq!(checks.counted()[&id].failures, 1);
     let at = |down: Option<u64>, up: Option<u64>| {
         let mut state = ClusterState::default();
         let mut facts = apply(&mut state, configure((*before.config).clone()));
@@ -541,7 +541,7 @@ fn check_counters_span_all_terms() {
     checks.restart(node(1), &again, &HealthTimes::default(), start);
     checks.note_changes(&down, &again);
     fails(&mut checks, fall + 1);
-    let counts = checks.snapshot(id).counts;
+    let counts = checks.counted()[&id];
     let seen = (counts.failures, counts.downs, counts.down_for.as_millis());
     assert_eq!(seen, (1 + fall, 1, 3500));
 }

@@ -5,7 +5,6 @@ use crate::model::check::{CheckKind, ProbeOrigin};
 use crate::state::Facts;
 use crate::state::events::condition::ConditionKind;
 use crate::state::placement::{self, Placement};
-use std::collections::BTreeMap;
 
 /// What has failed on a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -79,19 +78,12 @@ pub(super) fn required_ports(place: &Placement<'_>) -> Vec<u16> {
 
 /// The servers' ports behind each `port-down` that the event log has begun and not ended.
 pub(super) fn announced_ports(facts: &Facts) -> Vec<(Placement<'_>, u16)> {
-    let notes = facts
-        .known_events()
-        .filter_map(|event| event.what.condition(ConditionKind::PortDown));
-    let latest = BTreeMap::from_iter(notes.map(|note| (note.subject, note)));
-    let open = latest.values().filter(|note| !note.has_ended);
+    let open = facts.open_notes(ConditionKind::PortDown).into_keys();
     let mut found = Vec::new();
-    for (frontend, port) in open.filter_map(|note| port_of_subject(note.subject)) {
+    for (frontend, port) in open.filter_map(port_of_subject) {
         for backend in &facts.config.backends {
-            if facts
-                .frontends_of(&backend.name)
-                .iter()
-                .any(|f| f.name == frontend)
-            {
+            let frontends = facts.frontends_of(&backend.name);
+            if frontends.iter().any(|f| f.name == frontend) {
                 let servers = placement::in_backend(facts, backend);
                 found.extend(servers.map(|place| (place, place.server.port.unwrap_or(port))));
             }
