@@ -199,7 +199,7 @@ pub fn last_known(status: &StatusReply, server: &ServerStatus) -> (Label, String
             Label(Warning, "Failing"),
             "failed a check or a connection, but clients still try it",
         ),
-        Usability::Silent => (Label(Bad, "Not answering"), "is only a last resort"),
+        Usability::Silent => (Label(Bad, "Not answering"), "its machine is silent"),
         _ => return translate(&server.status),
     };
     (label, remark.to_owned())

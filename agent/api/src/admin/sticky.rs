@@ -93,7 +93,7 @@ fn pin_of(facts: &Facts, b: &BackendView, client: IpAddr) -> Option<pb::PinInfo>
     Some(pb::PinInfo {
         backend: b.name.clone(),
         server: format!("{}/{}", b.name, server.name),
-        usable: server.accepts(ClientKind::Bound) && !server.is_silent(),
+        usable: server.accepts(ClientKind::Bound),
         clients: clients.to_string(),
         by: given.map_or_else(String::new, |pin| pin.by.clone()),
         since_ms: given.map_or(Timestamp(0), |pin| pin.since).0,

@@ -170,3 +170,13 @@ async fn a_standby_that_fails_its_check_is_no_fallback() {
     assert!(cluster.status(1).await.servers[1].is_up());
     assert!(!assert_agreement(&cluster, false, 4).await);
 }
+
+#[tokio::test(start_paused = true)]
+async fn one_failed_check_does_not_make_the_last_server_dispensable() {
+    let mut cluster = start(CHECK).await;
+    cluster.set_failing([10, 0, 0, 1].into(), true);
+    cut_power(&mut cluster).await;
+    let both_fail = |s: &pb::StatusReply| s.servers.iter().all(|s| states::usability(s).fails());
+    cluster.wait_for_status(1, both_fail).await;
+    assert!(!set_state(&cluster, "app/a", "drain").await);
+}

@@ -2,6 +2,7 @@
 //! available servers, then the rest.
 
 use crate::model::Frontend;
+use crate::routing::usability::Usability;
 use crate::routing::view::Routes;
 use crate::state::Facts;
 use crate::state::overlay::Overlay;
@@ -35,7 +36,7 @@ pub fn of(facts: &Facts, overlay: &Overlay, frontend: &Frontend) -> Vec<Endpoint
     let behind = facts.config.backends_behind(frontend);
     let servers = placement::all(facts).filter(|p| behind.contains(&p.backend.name.as_str()));
     let mut servers: Vec<Endpoint> = servers
-        .filter_map(|p| of_server(frontend, &p, usabilities.get(&p.id)?.works()))
+        .filter_map(|p| of_server(frontend, &p, *usabilities.get(&p.id)?))
         .collect();
     // The sort is stable, so equal servers keep their configured order.
     servers.sort_by_key(|e| !e.serves);
@@ -45,7 +46,7 @@ pub fn of(facts: &Facts, overlay: &Overlay, frontend: &Frontend) -> Vec<Endpoint
     all
 }
 
-fn of_server(frontend: &Frontend, place: &Placement<'_>, serves: bool) -> Option<Endpoint> {
+fn of_server(frontend: &Frontend, place: &Placement<'_>, usability: Usability) -> Option<Endpoint> {
     let asked_for = |port: u16| {
         let mut listeners = frontend.listeners.iter();
         listeners.all(|l| (l.first, l.last) == (port, port))
@@ -54,7 +55,8 @@ fn of_server(frontend: &Frontend, place: &Placement<'_>, serves: bool) -> Option
         address: place.address()?,
         port: place.server.port.filter(|port| !asked_for(*port)),
         name: place.name(),
-        serves,
+        // These clients connect to the server's own address.
+        serves: usability.works() || usability == Usability::DirectFault,
     })
 }
 

@@ -3,9 +3,9 @@
 
 use crate::base::time::Timestamp;
 use crate::routing::view::Routes;
-use crate::state::Facts;
 use crate::state::command::{AdminTarget, HealthOverride, Rejection};
 use crate::state::overlay::Overlay;
+use crate::state::{Facts, placement};
 
 /// A copy of `facts` in which the servers that fail are down, or `None` if no server does.
 pub fn with_failures(facts: &Facts, overlay: &Overlay) -> Option<Facts> {
@@ -30,6 +30,12 @@ pub fn with_failures(facts: &Facts, overlay: &Overlay) -> Option<Facts> {
 /// Why `target` must stay in service by what is `known`. What `apply` refuses is left to it, because
 /// it also records why a maintenance window waits.
 pub fn refusal(facts: &Facts, known: Option<&Facts>, target: &AdminTarget) -> Option<Rejection> {
-    let refusal = known?.check_last_server(target).err()?;
+    let mut known = known?.clone();
+    // One failed check of the target must not make it dispensable. Its verdict will follow.
+    for place in placement::all(facts).filter(|p| target.covers(p) && p.check().is_some()) {
+        let real = facts.adjusted.get(&place.id).and_then(|a| a.forced.clone());
+        known.adjust(place.id, |adjusted| adjusted.forced = real);
+    }
+    let refusal = known.check_last_server(target).err()?;
     facts.check_last_server(target).is_ok().then_some(refusal)
 }

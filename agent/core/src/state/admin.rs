@@ -45,6 +45,15 @@ impl fmt::Display for Shortage {
     }
 }
 
+impl AdminTarget {
+    pub(crate) fn covers(&self, place: &Placement<'_>) -> bool {
+        match self {
+            AdminTarget::Node(node) => place.node_id() == Some(*node),
+            AdminTarget::Servers(ids) => ids.contains(&place.id),
+        }
+    }
+}
+
 impl Facts {
     /// The backends that already have servers out on other hosts if `order` takes `target` out too.
     /// Empty if the change would be rejected anyway.
@@ -67,15 +76,11 @@ impl Facts {
         {
             return Vec::new();
         }
-        let concerned = |p: &Placement<'_>| match target {
-            AdminTarget::Node(node) => p.node_id() == Some(*node),
-            AdminTarget::Servers(ids) => ids.contains(&p.id),
-        };
         let why_out = |p: &Placement<'_>| self.why_out(p, is_unanswered(p.id));
         let backends = self.config.backends.iter();
         let found = backends.filter_map(|backend| {
             let (taken, others): (Vec<_>, Vec<_>) =
-                placement::in_backend(self, backend).partition(concerned);
+                placement::in_backend(self, backend).partition(|p| target.covers(p));
             let elsewhere = |p: &Placement<'_>| taken.iter().all(|t| t.address() != p.address());
             let out: Vec<String> = others
                 .iter()

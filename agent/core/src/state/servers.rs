@@ -147,7 +147,7 @@ impl Facts {
         }
     }
 
-    fn adjust(&mut self, server: ServerId, change: impl FnOnce(&mut ServerOverrides)) {
+    pub(crate) fn adjust(&mut self, server: ServerId, change: impl FnOnce(&mut ServerOverrides)) {
         let adjusted: &mut BTreeMap<_, _> = Arc::make_mut(&mut self.adjusted);
         let one = adjusted.entry(server).or_default();
         change(one);

@@ -325,7 +325,7 @@ impl NodeStep<'_> {
 fn serving(status: &StatusReply, node: &str) -> Vec<String> {
     let servers = status.servers.iter();
     servers
-        .filter(|s| s.node == node && usability(s).works())
+        .filter(|s| s.node == node && s.serves_clients())
         .map(ServerStatus::path)
         .collect()
 }

@@ -2,7 +2,7 @@
 //! of which nothing is known.
 
 use super::Evidence;
-use super::parts::client_ports;
+use super::parts::{Effect, Part, client_ports};
 use crate::base::id::ServerId;
 use crate::control::carry_over::PERMIT;
 use crate::control::controller::context::Context;
@@ -34,16 +34,19 @@ impl Evidence {
             if server.failures.is_empty() && !server.has_failed_check {
                 continue;
             }
+            let Some(place) = placement::of(facts, id) else {
+                continue;
+            };
             // No outage is dated by the check of a spare or by an edited check, but both can fail.
             let is_undated = !self.gets_clients(id) || self.now < server.edited_until;
-            let fails_check = server.has_failed_check && facts.forced_health(id).is_none();
-            let ports = placement::of(facts, id).map_or(Vec::new(), |p| client_ports(&p).collect());
+            let fails_check = is_undated
+                && server.has_failed_check
+                && Part::Check.effect(facts, &place) == Effect::Server;
+            // Nothing probes the ports of a spare again, so its failures may be outdated.
+            let failed = client_ports(&place).filter(|port| server.failures.contains_key(port));
             let fails_ports =
-                !ports.is_empty() && ports.iter().all(|p| server.failures.contains_key(p));
-            if self.serving.failing_since(id).is_some()
-                || (is_undated && fails_check)
-                || fails_ports
-            {
+                self.gets_clients(id) && failed.count() >= place.listeners().count().max(1);
+            if self.serving.failing_since(id).is_some() || fails_check || fails_ports {
                 failing.insert(id);
             }
         }
