@@ -115,6 +115,11 @@ pub fn format_duration(duration: Duration) -> String {
     }
 }
 
+/// The longest time between two steps of the controller.
+pub(crate) const TICK_MAX: Duration = Duration::from_millis(250);
+/// A node that has made no step for this long was paused. It heard nobody meanwhile.
+pub(crate) const PAUSED_AFTER: Duration = TICK_MAX.saturating_mul(3);
+
 /// Defines a wait of `seconds` for mechanisms that run one after the other. A constant that is too
 /// short for them fails the build.
 pub(crate) const fn outlasting(seconds: u64, mut awaited: &[Duration]) -> Duration {

@@ -43,7 +43,7 @@ mod term;
 mod tests;
 
 use crate::base::id::{NodeId, ServerId};
-use crate::base::time::{Instant, Timestamp, scan_pause};
+use crate::base::time::{Instant, TICK_MAX, Timestamp, scan_pause};
 use crate::control::lease::LeaseRefusal;
 use crate::control::survivor::{BeaconKind, VipBeacon};
 pub use crate::control::vip_check::{NEVER_OWNS_VIP, ObstacleKind};
@@ -80,15 +80,9 @@ use owner::vip_watch::VipWatch;
 pub use settings::{ACTIVATE_AFTER, ControllerSettings, LOG_STALL_MAX, STEADY_FOR, VOTERS_MAX};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 use survival::Survival;
 use survival::phase::PhaseWatch;
 use term::Term;
-
-/// The longest time between two steps.
-const TICK_MAX: Duration = Duration::from_millis(250);
-/// A node that has made no step for this long was paused. It heard nobody meanwhile.
-pub(super) const PAUSED_AFTER: Duration = TICK_MAX.saturating_mul(3);
 
 /// The decision state machine of one node.
 #[derive(Debug)]

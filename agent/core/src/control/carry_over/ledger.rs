@@ -2,8 +2,7 @@
 
 use super::{CarriedList, CarriedSession, Connections, PERMIT, SessionOrder};
 use crate::base::id::NodeId;
-use crate::base::time::Instant;
-use crate::control::controller::PAUSED_AFTER;
+use crate::base::time::{Instant, PAUSED_AFTER};
 use crate::control::tickle::ClientConnection;
 use crate::routing::gate::PAUSE_MAX;
 use crate::routing::view::Routes;

@@ -22,6 +22,7 @@ use crate::model::{AdminState, Role, Timing};
 use crate::state::command::{AdminChange, AdminTarget, Command};
 use crate::testing::{at_ms as at, node as n, set_admin, state_with, three_members, vip_owner};
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 const LEASE: Duration = Duration::from_millis(240);
 const FAILOVER_TIMEOUT: Duration = Duration::from_millis(300);

@@ -22,10 +22,10 @@ mod review;
 
 use super::ServerHealth;
 use crate::base::id::{NodeId, ServerId};
-use crate::base::time::Instant;
+use crate::base::time::{Instant, PAUSED_AFTER};
 use crate::control::availability::Serving;
 use crate::control::controller::context::Context;
-use crate::control::controller::{CheckPurpose, Event, PAUSED_AFTER};
+use crate::control::controller::{CheckPurpose, Event};
 use crate::state::{Facts, placement};
 use failures::Failure;
 use machines::{ProbeResult, Silence};

@@ -7,9 +7,9 @@
 
 use super::{Evidence, ServerHealth};
 use crate::base::id::{NodeId, ServerId};
-use crate::base::time::{Instant, outlasting, scan_pause};
+use crate::base::time::{Instant, PAUSED_AFTER, outlasting, scan_pause};
 use crate::control::controller::context::Context;
-use crate::control::controller::{Action, CheckPurpose, PAUSED_AFTER};
+use crate::control::controller::{Action, CheckPurpose};
 use crate::model::check::{CheckKind, CheckResult, CheckStatus};
 use crate::state::placement::{self, Placement};
 use std::time::Duration;
