@@ -498,7 +498,6 @@ fn config(settings: ConsensusSettings) -> Result<Config, String> {
         enable_pre_vote: Some(true),
         enable_leader_restore: Some(false),
         removed_leader_step_down: StepDownPolicy::Never,
-        quorum_loss_probe_interval: Some(2 * ms(max)),
         snapshot_policy: SnapshotPolicy::LogsSinceLast(settings.snapshot_every),
         max_in_snapshot_log_to_keep: settings.snapshot_every / 5,
         backoff: Some("20ms 40ms ...200ms".into()),
