@@ -110,10 +110,29 @@ pub(super) async fn lose_a_server(universe: &Universe) {
     let Some((victim, numbers)) = victim.filter(|(_, numbers)| !numbers.is_empty()) else {
         return;
     };
+    let mut half_open = numbers.clone();
+    universe.with(|s| {
+        half_open.retain(|n| {
+            s.direct.machines[victim].kernel.sockets[n]
+                .expires
+                .is_some()
+        })
+    });
     universe.with(|s| s.direct.on_fault_began());
     universe.lose_power(victim);
     let problem = async || {
-        let number = universe.with(|s| numbers.iter().find(|n| s.direct.open.contains(n)));
+        let number = universe.with(|s| {
+            // A connection whose handshake was incomplete repeats its SYN, and gets another server.
+            let has_moved = |number: &u64| {
+                let mut others = (1..s.direct.machines.len()).filter(|node| *node != victim);
+                half_open.contains(number)
+                    && others
+                        .any(|node| s.direct.machines[node].kernel.sockets.contains_key(number))
+            };
+            numbers
+                .iter()
+                .find(|n| s.direct.open.contains(n) && !has_moved(n))
+        });
         number.map(|number| format!("connection {number} is not reset"))
     };
     require(universe, (RESET_WITHIN, "its server died"), problem).await;

@@ -73,7 +73,8 @@ pub(super) fn on_session(site: &Site, route: Route) {
         check_move(site, before, route.node);
     }
     let expires_soon = site.setup.expire(route.backend) <= 120_000;
-    let is_disk_full = site.with(|m| m.judge.disk_full_at >= Some(now() - SEEN_WITHIN));
+    let is_disk_full = site.with(|m| m.judge.disk_full_at >= Some(now() - SEEN_WITHIN))
+        || site.machine(route.owner, |m| m.has(Trouble::FullDisk));
     if (is_new || expires_soon) && is_disk_full {
         site.with(|m| m.affinity.unstored.insert(route.device));
     }
@@ -83,9 +84,14 @@ pub(super) fn on_session(site: &Site, route: Route) {
 }
 
 fn excuse_for_move(site: &Site, to: Route) -> Option<Excuse> {
+    // A former owner that cannot write its log does not learn the new owner's sticky sessions.
+    let last = site.with(|m| m.affinity.last.get(&(to.device, to.backend)).copied());
+    let is_uninformed = last
+        .is_some_and(|last| last.owner != to.owner && site.universe.owner() == Some(last.owner))
+        && site.machine(to.owner, |m| m.has(Trouble::FullDisk));
     if site.is_recent(site.with(|m| m.judge.clock_trusted_at)) {
         Some(excuses::CLOCK_AFTER_BOOT)
-    } else if site.with(|m| m.affinity.unstored.contains(&to.device)) {
+    } else if is_uninformed || site.with(|m| m.affinity.unstored.contains(&to.device)) {
         Some(excuses::UNSTORED_MOVE)
     } else {
         site.was_cut_off_owner(to.node)

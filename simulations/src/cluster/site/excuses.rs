@@ -31,7 +31,9 @@ macro_rules! excuses {
 
 excuses! {
     EARLY_DEADLINE 1 "KNOWN FAULT: a clock that steps ahead ends a drain early",
+    LATE_REPORT 1 "KNOWN FAULT: a new VIP owner counts the age of a failure from its takeover",
     UNRECORDED_ISOLATION 1 "exception: the last running node records no outage when it is cut off",
+    BRIEF_AGENT 1 "exception: an agent that stops right after its start records no outage",
     UNSEEN_RESTART 1 "exception: no node sees a restart until the agent returns",
     COLD_SERVER 3 "exception: a device stays on a warming server",
     SPLIT_KEPT 1 "exception: a session outlasts its device's move by another backend",

@@ -1,5 +1,6 @@
 //! Records the outage history with the product's observer, and compares it with the devices' view.
 
+use super::bounds::Cause;
 use super::services::State;
 use super::{Site, TICK, excuses, now};
 use crate::cluster::machine::Running;
@@ -23,6 +24,8 @@ pub(super) struct History {
     reports: BTreeMap<(usize, u64), Report>,
     /// The times of all samples, in order.
     sampled_at: Vec<u64>,
+    /// The last sample of each process before its first pause or its end.
+    ran_until: BTreeMap<(usize, u64), u64>,
 }
 
 impl History {
@@ -71,6 +74,10 @@ pub(super) async fn record(site: &Site, node: usize, running: &Running) {
         site.with(|m| {
             m.history.reports.insert(process, report);
             m.history.sampled_at.push(now());
+            let ran_until = m.history.ran_until.entry(process).or_insert_with(now);
+            if now() - *ran_until < PRECISION {
+                *ran_until = now();
+            }
         });
         let survey = async {
             if observer.needs_survey() {
@@ -79,6 +86,17 @@ pub(super) async fn record(site: &Site, node: usize, running: &Running) {
         };
         tokio::join!(scheduler::sleep(SAMPLE_EVERY), survey);
     }
+}
+
+/// Whether an agent ran around that time, but stopped before it could tell an outage from its own
+/// search for the leader.
+fn has_brief_agent(site: &Site, at: u64) -> bool {
+    let search = 2 * site.setup.bound(Cause::Failover);
+    site.with(|m| {
+        m.history.ran_until.iter().any(|((_, start), end)| {
+            end - start < search && (*start..end + PRECISION).contains(&at)
+        })
+    })
 }
 
 /// Runs after the events, because a node may date an outage back.
@@ -112,8 +130,14 @@ pub(super) fn check(site: &Site) {
             } else if at - agreed_at > PRECISION {
                 let is_isolated =
                     site.with(|m| m.services.isolated_at.range(agreed_at..at).next().is_some());
-                let excuse =
-                    (is_isolated && state == State::Fails).then_some(excuses::UNRECORDED_ISOLATION);
+                let excuse = if state != State::Fails {
+                    None
+                } else if is_isolated {
+                    Some(excuses::UNRECORDED_ISOLATION)
+                } else {
+                    let is_brief = recorded.is_none() && has_brief_agent(site, at);
+                    is_brief.then_some(excuses::BRIEF_AGENT)
+                };
                 site.violate_unless(excuse, format!(
                     "history: {name} {state:?} after {agreed_at} ms, but the record is {recorded:?}"
                 ));

@@ -1,5 +1,6 @@
 //! Checks that the status and the alerts agree with what the devices experience.
 
+use super::excuses::{self, Excuse};
 use super::machines::Trouble;
 use super::{Site, TICK, now, proxy};
 use ha_core::control::conditions::{Condition, ConditionKind};
@@ -41,7 +42,7 @@ pub(super) fn on_status(site: &Site, node: usize, conditions: &[Condition]) {
             None
         } else if is_outage && worst < Some(Severity::Critical) {
             Some("is not CRITICAL while a service fails")
-        } else if m.waits.longest() > SHOWN_AFTER && worst < Some(Severity::Warning) {
+        } else if m.waits.longest_outside_jobs() > SHOWN_AFTER && worst < Some(Severity::Warning) {
             Some("is OK while devices fail")
         } else {
             None
@@ -51,7 +52,8 @@ pub(super) fn on_status(site: &Site, node: usize, conditions: &[Condition]) {
         error.filter(|_| *wrong > tolerated)
     });
     if let Some(error) = lasting_error {
-        site.violate(format!("truth: the status of node-{node} {error}"));
+        let excuse = excuse_for_new_owner(site, SHOWN_AFTER + WRONG_STATUSES_MAX * 1000);
+        site.violate_unless(excuse, format!("truth: the status of node-{node} {error}"));
     }
 }
 
@@ -66,11 +68,20 @@ pub(super) fn check_alerts(site: &Site) {
             *time > ALERTED_AFTER && time.is_multiple_of(1000)
         });
         if is_due && !has_alert(site) {
-            site.violate(format!(
-                "truth: a service fails, but neither node-{node} nor another node has alerted"
-            ));
+            site.violate_unless(
+                excuse_for_new_owner(site, ALERTED_AFTER),
+                format!(
+                    "truth: a service fails, but neither node-{node} nor another node has alerted"
+                ),
+            );
         }
     }
+}
+
+fn excuse_for_new_owner(site: &Site, due_after: u64) -> Option<Excuse> {
+    proxy::owner(site)?;
+    let is_new = now() <= site.with(|m| m.waits.claimed_at()) + due_after;
+    is_new.then_some(excuses::LATE_REPORT)
 }
 
 fn has_alert(site: &Site) -> bool {

@@ -8,7 +8,7 @@ use super::devices::{Activity, Habit};
 use super::excuses::Excuse;
 use super::machines::{Machine, Trouble};
 use super::proxy::Route;
-use super::{Site, judge, now, proxy};
+use super::{Site, TICK, judge, now, proxy};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How often the VIP owner looks for silent former owners.
@@ -28,6 +28,8 @@ pub(super) struct Waits {
     /// When the devices could last reach each node at the VIP.
     answered_at: BTreeMap<usize, u64>,
     is_vip_up: bool,
+    /// When the present owner began to answer for the VIP.
+    claimed_at: u64,
     owner_lacks_ports: bool,
     /// When the VIP last moved or had no owner that could run checks.
     moved_at: u64,
@@ -93,8 +95,29 @@ impl Waits {
         waits.max().unwrap_or(0)
     }
 
+    /// The longest wait that the status must explain. A light job inside a stalled application
+    /// would wait without the cluster too. A bulk job there has no open wait at all.
+    pub fn longest_outside_jobs(&self) -> u64 {
+        let mut longest = 0;
+        for (activity, wait) in &self.open {
+            let is_established = wait.target.is_some_and(|target| target.is_established);
+            let is_stalled = matches!(
+                wait.allowance.promised,
+                Some((_, Cause::StalledApplication))
+            );
+            if !(is_established && is_stalled && activity.habit.is_light_job()) {
+                longest = longest.max(now() - wait.since);
+            }
+        }
+        longest
+    }
+
     pub fn last_answer_of(&self, node: usize) -> u64 {
         self.answered_at.get(&node).copied().unwrap_or_else(now)
+    }
+
+    pub const fn claimed_at(&self) -> u64 {
+        self.claimed_at
     }
 
     pub const fn moved_at(&self) -> u64 {
@@ -112,7 +135,9 @@ pub(super) fn on_agent_lost(site: &Site, node: usize, owner: Option<usize>) {
     if !touches_all {
         return;
     }
-    if owner.is_some() && judge::has_quorum(site) {
+    // A leader waits until a survivor's claim has expired, even if the quorum has just returned.
+    let was_survivor = site.with(|m| m.judge.survivor_at >= Some(now() - TICK));
+    if owner.is_some() && judge::has_quorum(site) && !was_survivor {
         allow_all(site, Cause::Failover);
     } else {
         allow_all(site, Cause::Takeover);
@@ -201,8 +226,11 @@ fn cause_at(site: &Site, activity: Activity, target: Target) -> Option<Cause> {
                 Some(Cause::SilentServer)
             }
         } else if machine.has(Trouble::ApplicationStopped) && has_agent {
-            // Its agent reports that, and the device moves at once.
-            None
+            // Its agent reports that, and the device moves at once. But a closed port on the
+            // device's own server has used up the retries, so it must connect again, as with HAProxy.
+            let mut met = m.waits.open.get(&activity)?.met.iter();
+            met.any(|(node, cause, _)| *node != target.node && *cause == Cause::ClosedPort)
+                .then_some(Cause::ClosedPort)
         } else if !machine.listens_on(target.port) {
             if habit == Habit::GivesUp {
                 Some(Cause::ClosedPortDeadline)
@@ -263,6 +291,9 @@ fn follow_owner(site: &Site, has_quorum: bool) {
         site.with(|m| m.waits.owner = None);
     }
     site.with(|m| {
+        if owner.is_some() && owner != m.waits.owner {
+            m.waits.claimed_at = now();
+        }
         if owner.is_some() && owner == m.waits.owner && !m.waits.owner_lacks_ports {
             return;
         }
