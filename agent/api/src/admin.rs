@@ -26,7 +26,6 @@ use ha_core::state::{
 };
 use ha_proto::control as pb;
 use ha_proto::control::adjust_request::What;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// Longest owner and purpose of the maintenance lock, in bytes.
@@ -81,7 +80,12 @@ pub(crate) async fn set_state(
     let can_confirm = r.asked.is_some() || r.expect_order.is_some();
     let takes_out = order.state != AdminState::Ready;
     if to == Destination::RaftLog && takes_out && !r.force {
-        let known = guard_last_server(cx, &target).await?;
+        guard_last_server(cx, &target).await?;
+        // A working server remains, so one failed check of another must not stop a script.
+        let mut overlay = cx.overlay().await;
+        overlay.failing.clone_from(&overlay.findings.stopped);
+        let known = guard::with_failures(&facts, &overlay);
+        let known = known.as_ref().unwrap_or(&facts);
         let checks = cx.ask_per_server(Controller::check_report).await;
         let is_unanswered = |id: ServerId| checks.get(&id).is_some_and(|c| c.is_unanswered);
         let short = known.shortages(&target, &order, began, is_unanswered);
@@ -106,12 +110,12 @@ pub(crate) async fn set_state(
     Ok(reply)
 }
 
-/// Refuses to take out the last server that works. Returns the state with the failed servers down.
-async fn guard_last_server(cx: &Context, target: &AdminTarget) -> Result<Arc<Facts>, RequestError> {
+/// Refuses to take out the last server that works.
+async fn guard_last_server(cx: &Context, target: &AdminTarget) -> Result<(), RequestError> {
     let facts = cx.consensus.facts();
     let known = guard::with_failures(&facts, &cx.overlay().await);
     match guard::refusal(&facts, known.as_ref(), target) {
-        None => Ok(known.map_or(facts, Arc::new)),
+        None => Ok(()),
         Some(refusal) => Err(rejection_error(&refusal)),
     }
 }

@@ -180,3 +180,41 @@ async fn one_failed_check_does_not_make_the_last_server_dispensable() {
     cluster.wait_for_status(1, both_fail).await;
     assert!(!set_state(&cluster, "app/a", "drain").await);
 }
+
+async fn start_three_servers() -> TestCluster {
+    let (services, _) = SITE.split_once("check =").unwrap();
+    let servers = r#"server = [{ name = "a", node = "node-1" }, { name = "b", node = "node-2" },
+        { name = "c", node = "node-3" }]"#;
+    let cluster = TestCluster::start(3, &format!("{services}{CHECK}\n{servers}")).await;
+    sleep(60 * SECOND).await;
+    cluster
+}
+
+fn unconfirmed_drain() -> pb::SetStateRequest {
+    pb::SetStateRequest {
+        target: "app/c".to_owned(),
+        state: "drain".to_owned(),
+        expect_order: Some(0),
+        ..Default::default()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_drain_beside_a_dead_server_needs_confirmation() {
+    let mut cluster = start_three_servers().await;
+    cut_power(&mut cluster).await;
+    sleep(2 * SECOND).await;
+    let result = cluster.admin(1).set_state(unconfirmed_drain()).await;
+    let refusal = result.unwrap_err();
+    assert!(refusal.message().contains("already out"), "{refusal}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_failed_check_stops_no_drain_that_leaves_a_working_server() {
+    let cluster = start_three_servers().await;
+    cluster.set_failing(NODE_2.into(), true);
+    let is_failing = |s: &pb::StatusReply| s.servers[1].usability == "failing";
+    cluster.wait_for_status(1, is_failing).await;
+    let result = cluster.admin(1).set_state(unconfirmed_drain()).await;
+    result.unwrap();
+}
