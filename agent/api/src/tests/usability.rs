@@ -103,7 +103,9 @@ async fn all_readers_agree_through_a_stop_a_warm_up_and_a_drain() {
     let cluster = start(&format!("{CHECK}\ndefault_server.warmup = \"20s\"")).await;
     assert!(assert_agreement(&cluster, true, 4).await);
     cluster.set_failing(NODE_2.into(), true);
-    assert!(!assert_agreement(&cluster, false, 35).await);
+    // These machines list no listeners and have no clients, so the next check is the first sign.
+    sleep(10 * SECOND).await;
+    assert!(!assert_agreement(&cluster, false, 27).await);
     cluster.set_failing(NODE_2.into(), false);
     assert!(!assert_agreement(&cluster, true, 18).await);
     assert!(assert_agreement(&cluster, true, 30).await);
