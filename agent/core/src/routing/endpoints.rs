@@ -64,7 +64,7 @@ fn of_server(frontend: &Frontend, place: &Placement<'_>, usability: Usability) -
 mod tests {
     use super::*;
     use crate::base::id::ServerId;
-    use crate::model::check::HealthReason;
+    use crate::model::check::{CheckKind, HealthReason};
     use crate::model::{AdminState, VirtualIp};
     use crate::state::ClusterState;
     use crate::state::command::{AdminTarget, Command};
@@ -74,6 +74,7 @@ mod tests {
     fn vip_comes_first_and_down_servers_last() {
         let mut state = three_members();
         let mut config = config(vec![backend("b", (1..=3).map(server).collect())]);
+        config.backends[0].check = Some(check(CheckKind::Icmp));
         config.frontends = vec![frontend("f", "b", 5022)];
         config.virtual_ips = vec![VirtualIp {
             name: "v".into(),
