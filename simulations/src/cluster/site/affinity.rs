@@ -5,7 +5,7 @@ use super::devices::Habit;
 use super::excuses::{self, Excuse};
 use super::machines::Trouble;
 use super::proxy::Route;
-use super::{Site, TICK, now};
+use super::{Site, TICK, judge, now};
 use crate::cluster::trace;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,8 +22,11 @@ pub(super) struct Affinity {
     last: BTreeMap<(usize, usize), Route>,
     /// How each device last left each node.
     departures: BTreeMap<(usize, usize), Departure>,
-    /// The devices whose present sticky session had to be stored while a disk was full.
+    /// The devices whose present sticky session began with a full disk, or in the rest of a lease
+    /// without quorum.
     unstored: BTreeSet<usize>,
+    /// The session behind the newest sticky session in the log.
+    last_stored: Option<Route>,
     /// The session with which a survivor gave each device its server.
     bound_by_survivor: BTreeMap<usize, Route>,
 }
@@ -76,6 +79,11 @@ pub(super) fn on_session(site: &Site, route: Route) {
             site.with(|m| m.affinity.bound_by_survivor.insert(route.device, route));
         } else {
             site.with(|m| m.affinity.bound_by_survivor.remove(&route.device));
+            if judge::has_quorum(site) {
+                site.with(|m| m.affinity.last_stored = Some(route));
+            } else {
+                site.with(|m| m.affinity.unstored.insert(route.device));
+            }
         }
     }
     let before = site.with(|m| m.affinity.last.insert((route.device, route.backend), route));
@@ -103,7 +111,7 @@ fn excuse_for_move(site: &Site, to: Route) -> Option<Excuse> {
         Some(excuses::CLOCK_AFTER_BOOT)
     } else if is_uninformed || site.with(|m| m.affinity.unstored.contains(&to.device)) {
         Some(excuses::UNSTORED_MOVE)
-    } else if was_lost_with_survivor(site, to.device) {
+    } else if was_lost_with_survivor(site, to.device) || is_unknown_to_survivor(site, to) {
         Some(excuses::SURVIVOR_RESTART)
     } else {
         site.was_cut_off_owner(to.node)
@@ -116,6 +124,15 @@ fn was_lost_with_survivor(site: &Site, device: usize) -> bool {
         let route = m.affinity.bound_by_survivor.get(&device);
         route.is_some_and(|r| m.machines[r.owner].ended_as_survivor_at >= Some(r.opened_at))
     })
+}
+
+/// The commit of a log entry reaches the disk only with the next entry.
+fn is_unknown_to_survivor(site: &Site, to: Route) -> bool {
+    let owner = site.universe.running(to.owner);
+    let booted_at = site.machine(to.owner, |m| m.booted_at);
+    let last = site.with(|m| m.affinity.last_stored);
+    owner.is_some_and(|running| running.is_survivor())
+        && last.is_some_and(|last| last.device == to.device && last.opened_at < booted_at)
 }
 
 fn check_move(site: &Site, from: Route, to: usize) {

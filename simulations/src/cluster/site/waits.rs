@@ -154,7 +154,14 @@ pub(super) fn on_agent_lost(site: &Site, node: usize, owner: Option<usize>) {
         return;
     }
     // A leader waits until a survivor's claim has expired, even if the quorum has just returned.
-    let was_survivor = site.with(|m| m.judge.survivor_at >= Some(now() - TICK));
+    let was_survivor = site.with(|m| {
+        // A survivor can claim the VIP and die between two ticks.
+        let seen_at = m
+            .judge
+            .survivor_at
+            .max(m.machines[node].ended_as_survivor_at);
+        seen_at >= Some(now() - TICK)
+    });
     if owner.is_some() && judge::has_quorum(site) && !was_survivor {
         allow_all(site, Cause::Failover);
     } else {
