@@ -30,6 +30,7 @@ pub mod figures;
 pub mod firewall;
 pub mod guard;
 pub mod h2;
+pub mod hangs;
 pub mod linear;
 pub mod memory;
 pub mod netns;

@@ -3,16 +3,16 @@
 use ha_core::control::conditions::ConditionKind;
 use ha_proto::control::StatusReply;
 
-/// The fault of its segment that may make `node` a poor owner of the VIP.
+/// The network fault that may make `node` a poor owner of the VIP.
 pub fn before_move(status: &StatusReply, node: &str) -> Option<String> {
     if node == status.leader {
         return None;
     }
-    let kind = ConditionKind::SegmentFault.word();
+    let kinds = [ConditionKind::SegmentFault, ConditionKind::PacketLoss].map(ConditionKind::word);
     let fault = status
         .conditions
         .iter()
-        .find(|c| c.kind == kind && c.subject == node)?;
+        .find(|c| kinds.contains(&c.kind.as_str()) && c.subject == node)?;
     Some(format!("{node} has a network fault: {}", fault.text))
 }
 

@@ -1,6 +1,6 @@
 //! What the loss of servers means for clients. This is only advice: the agent's guards decide.
 
-use crate::states::{backends, is_node_lost, servers_by_backend, usability};
+use crate::states::{backends, enforced_usability, is_node_lost, servers_by_backend, usability};
 use ha_proto::control::{Endurance, ServerStatus, StatusReply};
 use ha_proto::{AdminMode, Machine, ServerDetail};
 use std::collections::{BTreeMap, BTreeSet};
@@ -59,7 +59,7 @@ impl<'a> Fallback<'a> {
     pub fn of(status: &StatusReply, backend: &str, rest: &[&'a ServerStatus]) -> Self {
         let usable = |names: &[&str]| -> Vec<&'a ServerStatus> {
             let all = rest.iter().copied();
-            all.filter(|s| names.contains(&s.backend.as_str()) && usability(s).works())
+            all.filter(|s| names.contains(&s.backend.as_str()) && enforced_usability(s).works())
                 .collect()
         };
         let own = usable(&[backend]);

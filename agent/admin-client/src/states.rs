@@ -87,6 +87,7 @@ pub fn of_service(status: &StatusReply, frontend: &FrontendStatus) -> Label {
         ("STOP" | "NO SERVER", _) | (_, "vip-down") => Label(Tone::Bad, "Down"),
         (_, "no-server") => Label(Tone::Bad, "Refuses new clients"),
         (_, "port-down") => Label(Tone::Bad, "A port is down"),
+        (_, "hung") => Label(Tone::Bad, "Hung"),
         (_, "vip-unreachable") => Label(Tone::Bad, "Unreachable"),
         ("FULL", _) => Label(Tone::Warning, "At its connection limit"),
         _ => of_virtual_ips(status),
@@ -191,13 +192,21 @@ pub fn usability(server: &ServerStatus) -> Usability {
     }
 }
 
+/// The answer for a refusal or a wait. Without `avoid_hung`, a hang is only reported.
+pub fn enforced_usability(server: &ServerStatus) -> Usability {
+    match usability(server) {
+        Usability::Hung if !server.avoid_hung => Usability::Serving,
+        answer => answer,
+    }
+}
+
 /// Whether the restart of its machine explains why a server takes no clients. A server that keeps
 /// its clients, is warming up or was taken out by a user shows that instead.
 pub fn is_restarting(status: &StatusReply, server: &ServerStatus) -> bool {
     use Usability::*;
     match usability(server) {
         Restarting => true,
-        Suspect | Failing | Silent | DirectFault | Down
+        Suspect | Failing | Hung | Silent | DirectFault | Down
             if server.state().detail != ServerDetail::Forced =>
         {
             let nodes = status.nodes.iter().filter(|node| node.restarting);
@@ -224,6 +233,10 @@ pub fn last_known(status: &StatusReply, server: &ServerStatus) -> (Label, String
         Usability::Failing => (
             Label(Warning, "Failing"),
             "failed a check or a connection, but clients still try it",
+        ),
+        Usability::Hung => (
+            Label(Bad, "Hung"),
+            "accepts connections, but does not answer",
         ),
         Usability::Silent => (Label(Bad, "Not answering"), "its machine is silent"),
         _ => return translate(&server.status),

@@ -3,7 +3,7 @@
 //! Several machines can get that answer at once. The cluster then lets only one node go out.
 
 use crate::redundancy::Fallback;
-use crate::states::{has_condition, is_node_lost, usability};
+use crate::states::{enforced_usability, has_condition, is_node_lost, usability};
 use ha_core::control::conditions::ConditionKind;
 use ha_core::routing::usability::Usability;
 use ha_proto::control::{NodeStatus, ServerStatus, StatusReply};
@@ -148,7 +148,7 @@ fn check_servers(status: &StatusReply, machine: &Machine<'_>) -> Result<(), Obst
 }
 
 fn is_warm(status: &StatusReply, server: &ServerStatus) -> bool {
-    usability(server) == Usability::Serving
+    enforced_usability(server) == Usability::Serving
         && server.has_returned()
         && !is_node_lost(status, server)
 }
@@ -250,6 +250,18 @@ mod tests {
             after(|s| s.nodes[0].admin = "maint".into()),
             None,
             "a repeated patch"
+        );
+    }
+
+    #[test]
+    fn a_hung_server_is_an_obstacle_only_with_the_key() {
+        let mut status = cluster("Ll");
+        status.servers[1].usability = "hung".into();
+        assert_eq!(obstacle(&status), None);
+        status.servers[1].avoid_hung = true;
+        assert_eq!(
+            obstacle(&status),
+            Some(Obstacle::NoWarmServer("app".into()))
         );
     }
 

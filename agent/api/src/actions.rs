@@ -211,7 +211,7 @@ pub(crate) fn incident_command(r: &pb::AdjustRequest) -> Result<Command, Request
 /// Lists the actions that can be run manually on this node, with the state of their services.
 pub(crate) async fn offers_of_node(
     cx: &Context,
-    _: pb::OffersRequest,
+    r: pb::OffersRequest,
 ) -> Result<pb::NodeOffers, RequestError> {
     let node = cx.member.name.clone();
     let machine = &cx.actions;
@@ -223,11 +223,15 @@ pub(crate) async fn offers_of_node(
             action: action.name.clone(),
             program: action.command.first().cloned().unwrap_or_default(),
             timeout_ms: millis(action.timeout),
+            service: action.service.clone().unwrap_or_default(),
+            ports: action.ports.iter().copied().map(u32::from).collect(),
             ..pb::Offer::default()
         };
-        if let Some(service) = &action.service {
+        if let Some(service) = &action.service
+            && !r.without_state
+        {
             let found = machine.service(service, SERVICE_WITHIN).await;
-            (offer.service, offer.runs) = (service.clone(), found.passed());
+            offer.runs = found.passed();
             if !offer.runs {
                 offer.state = found.text;
             }

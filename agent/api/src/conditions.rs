@@ -70,8 +70,14 @@ impl ConditionWatch {
         if snapshot.raft.role != RaftRole::Leader && !snapshot.quorum_lost {
             return Vec::new();
         }
-        let read = |c: &Controller| (c.vip_verdict(), c.members_awaited_to_stop());
-        let (probe, awaited_to_stop) = cx.driver.ask(read).await.unwrap_or_default();
+        let read = |c: &Controller| {
+            (
+                c.vip_verdict(),
+                c.members_awaited_to_stop(),
+                c.link_losses(),
+            )
+        };
+        let (probe, awaited_to_stop, links) = cx.driver.ask(read).await.unwrap_or_default();
         let situation = Situation {
             me: cx.member.id,
             wall: cx.env.clock.wall(),
@@ -83,6 +89,7 @@ impl ConditionWatch {
             survivor: snapshot.contact.survivor,
             confirmation: cx.consensus.history().confirmation(),
             probe: &probe,
+            links: &links,
             awaited_to_stop: &awaited_to_stop,
             unreachable: &snapshot.unreachable,
             reports: &snapshot.reports,

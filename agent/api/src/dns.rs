@@ -4,7 +4,7 @@
 //! time, so each lookup has its own thread.
 
 use crate::context::{Context, internal_command};
-use ha_core::control::dns::{CONCURRENT_LOOKUPS_MAX, Lookups};
+use ha_core::control::dns::{CONCURRENT_LOOKUPS_MAX, Lookups, Trial, TrialStep};
 use ha_core::state::command::{Command, DnsAnswer};
 use ha_os::dns::resolve;
 use std::io;
@@ -20,11 +20,14 @@ const PROPOSED_WITHIN: Duration = Duration::from_secs(5);
 
 /// A name with its addresses or the resolver's error.
 type LookupResult = (String, io::Result<Vec<IpAddr>>);
+/// A name, and the better address that its trial has found.
+type TrialResult = (String, Option<IpAddr>);
 
 /// Keeps the addresses of named servers up to date while this node is the leader.
 pub(crate) async fn resolve_server_names(cx: Arc<Context>) {
     let mut lookups = Lookups::default();
     let (results_tx, mut sender) = mpsc::channel::<LookupResult>(CONCURRENT_LOOKUPS_MAX);
+    let (trials_tx, mut trials) = mpsc::channel::<TrialResult>(CONCURRENT_LOOKUPS_MAX);
     loop {
         let mut found = tokio::select! {
             biased;
@@ -37,6 +40,10 @@ pub(crate) async fn resolve_server_names(cx: Arc<Context>) {
             answers.extend(lookups.answered(now, &name, addresses, &facts));
             found = sender.try_recv().ok();
         }
+        while let Ok((name, working)) = trials.try_recv() {
+            // The result would be out of date when this node leads again.
+            lookups.tried(now, &name, working.filter(|_| cx.is_leader()));
+        }
         if !cx.is_leader() {
             continue;
         }
@@ -46,7 +53,29 @@ pub(crate) async fn resolve_server_names(cx: Arc<Context>) {
         for name in lookups.due(now, &facts) {
             look_up(name, results_tx.clone());
         }
+        // The answers above may have changed an address.
+        while let Some((name, trial)) = lookups.due_trial(now, &cx.consensus.facts()) {
+            let task = run_trial(cx.clone(), name, trial, trials_tx.clone());
+            cx.env.tasks.spawn_background("dns-trial", Box::pin(task));
+        }
     }
+}
+
+async fn run_trial(
+    cx: Arc<Context>,
+    name: String,
+    mut trial: Trial,
+    results_tx: mpsc::Sender<TrialResult>,
+) {
+    let mut last = None;
+    let working = loop {
+        match trial.step(last.as_ref()) {
+            TrialStep::Probe(probe) => last = Some(cx.env.prober.probe(*probe).await),
+            TrialStep::Done(working) => break working,
+        }
+    };
+    // The receiver is gone when the agent stops.
+    results_tx.send((name, working)).await.ok();
 }
 
 async fn commit_answers(cx: &Context, answers: Vec<DnsAnswer>) {

@@ -159,6 +159,11 @@ impl TestCluster {
 
     /// Starts the agent of a member with the data that it had.
     pub async fn start_agent(&mut self, number: u8) {
+        self.start_agent_with(number, Vec::new()).await;
+    }
+
+    /// The agent offers the `actions`, but has no runner for them.
+    pub async fn start_agent_with(&mut self, number: u8, actions: Vec<ha_health_check::Action>) {
         let machine = self.machines[&number].clone();
         let (env, settings) = (machine.environment(), self.settings(&machine));
         let parts = NodeParts::new(|| PausedClock.now());
@@ -173,7 +178,7 @@ impl TestCluster {
             data_plane: machine.clone(),
             env,
             trust: machine.trust(),
-            actions: Arc::default(),
+            actions: Arc::new(ha_health_check::CheckContext::new(actions)),
             generation: 1,
             snapshots: Default::default(),
             peers: Default::default(),

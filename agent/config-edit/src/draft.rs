@@ -20,6 +20,8 @@ pub struct Members {
     pub(crate) lacks_channel_tests: bool,
     /// The same holds for the goal of a timing change.
     pub(crate) lacks_planned_timing: bool,
+    /// The same holds for `avoid_hung`.
+    pub(crate) lacks_avoid_hung: bool,
 }
 
 impl Members {
@@ -45,6 +47,7 @@ impl Members {
         self.lacks_display_names = active < DisplayNames::SINCE.0;
         self.lacks_channel_tests = active < ChannelHealth::SINCE.0;
         self.lacks_planned_timing = active < TimingSettings::PLANNED_SINCE.0;
+        self.lacks_avoid_hung = active < Backend::AVOID_HUNG_SINCE.0;
         self
     }
 

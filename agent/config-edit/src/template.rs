@@ -232,6 +232,11 @@ fn add_balanced(draft: &mut Draft, profile: &str, template: &Item, input: &Fille
             } else {
                 set_servers(&mut copy, input.get("servers"), &draft.members.nodes)?;
             }
+            if draft.members.lacks_avoid_hung && copy.get("avoid_hung").is_some() {
+                tree::set(&mut copy, "avoid_hung", None);
+                let backend = tree::text(&copy, "name");
+                draft.notes.push(format!("clients of backend {backend} will stay on a server that hangs: add `avoid_hung = true` to it after every node has been upgraded"));
+            }
             let stick_table = copy
                 .get("persistence")
                 .and_then(|p| p.get("table")?.as_str());

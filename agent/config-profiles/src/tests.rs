@@ -151,7 +151,7 @@ fn a_windows_node_gets_the_vendors_paths_and_services() {
     let text = template.write(&given(&values)).unwrap();
     for expected in [
         r"path = 'D:\Paragon\SPOC\conf\modules\spoc.conf'",
-        "service = 'Dispatcher Paragon Spooler Controller'",
+        "service = 'Dispatcher Paragon Spooler Controller'\nports = [5555]",
         "guid = \"g-1\"",
         "serverGUID{n}={guid}",
         r"directory = '\\nas\ims'",

@@ -37,6 +37,7 @@ use cluster::RawClusterTable;
 use consistency_check::{CONSISTENCY_CHECKS_MAX, RawConsistencyCheck};
 use directory::RawDirectory;
 use frontend::{FRONTENDS_MAX, LISTENERS_MAX, RawFrontend};
+pub(crate) use frontend::{RawPorts, port_range};
 use group::{GROUPS_MAX, RawGroup};
 use ha_core::base::text::{is_control, validate_strings, validation_error};
 use ha_core::model::{Backend, ClusterConfig, Frontend, Group, Timing};

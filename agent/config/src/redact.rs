@@ -12,9 +12,10 @@ use toml_parser::lexer::TokenKind;
 
 const MASK: &str = "[hidden]";
 /// The keys of an `[[action]]` that are shown. A misspelt `command` is not among them.
-const ACTION_KEYS: [&str; 8] = [
+const ACTION_KEYS: [&str; 9] = [
     "name",
     "service",
+    "ports",
     "timeout",
     "user",
     "directory",

@@ -21,6 +21,7 @@ pub mod notify;
 pub mod outage_history;
 pub mod owner_pauses;
 pub mod owner_probe;
+pub mod packet_loss;
 pub mod problem;
 pub mod quorum_advice;
 pub mod rebalance;

@@ -26,6 +26,8 @@ pub struct Action {
     pub command: Vec<String>,
     /// The service that it restarts.
     pub service: Option<String>,
+    /// The ports on which that service listens.
+    pub ports: Vec<u16>,
     /// Whether users may run it manually.
     pub by_hand: bool,
     /// The account that runs it; `None` for the agent's.

@@ -6,9 +6,11 @@ mod byte_counts;
 mod carried;
 mod history;
 mod job;
+mod reply;
 mod side;
 mod timers;
 
+pub(crate) use reply::REPLY_INTERVAL;
 pub(crate) use side::Side;
 pub(crate) use timers::SocketWatch;
 
@@ -31,6 +33,7 @@ use ha_core::routing::proxy_stats::{SessionFilter, SessionInfo};
 use ha_core::routing::view::{FrontendView, Routes};
 use history::History;
 use job::{Departure, Job};
+use reply::{Reply, ReplyHints};
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64};
@@ -65,6 +68,7 @@ pub(super) struct SessionEntry {
     bytes: ByteCounts,
     history: History,
     departure: Departure,
+    reply: ReplyHints,
     /// The worker's sweep will add the new bytes to the shared counters.
     awaits_flush: AtomicBool,
     is_dispatching: AtomicBool,
@@ -80,6 +84,7 @@ struct ServerLink {
     stats: Arc<ServerStats>,
     sockets: Sockets,
     job: Job,
+    reply: Option<Reply>,
 }
 
 impl SessionEntry {
@@ -107,6 +112,7 @@ impl SessionEntry {
             bytes: ByteCounts::default(),
             history: History::new(started),
             departure: Departure::default(),
+            reply: ReplyHints::default(),
             awaits_flush: AtomicBool::new(false),
             is_dispatching: AtomicBool::new(false),
             is_idle: AtomicBool::new(false),
@@ -244,6 +250,7 @@ impl SessionEntry {
             stats,
             sockets: Sockets::new(ends),
             job: job.unwrap_or_default(),
+            reply: self.reply.begin(forward, now),
         });
     }
 

@@ -6,6 +6,7 @@ use ha_core::base::id::ServerId;
 use ha_core::base::time::Instant;
 use ha_core::routing::close::CloseReason;
 use ha_core::routing::connects::Connect;
+use ha_core::routing::replies::Exchange;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
@@ -20,6 +21,8 @@ pub enum ProxyEvent {
     ConnectWorked { server: ServerId },
     /// A TCP connect has finished. An unchanged result of a port is sent only now and then.
     ClientConnect(Connect),
+    /// A server has answered a client, or has failed to. Each port sends only a few a second.
+    Exchange(Exchange),
     /// A session received a packet from a silent server. Each worker sends at most one a second.
     ServerHeard { server: ServerId, at: Instant },
     /// New connections are being reset for lack of capacity. Sent at most once a second.

@@ -83,6 +83,7 @@ impl<S> Resources<S> {
         reason: CloseReason,
         record: impl FnOnce(SessionClose<'_>),
     ) {
+        entry.review_request(worker.shared(), worker.coarse(), Some(reason));
         worker.remove_session(entry);
         let end = self.held.ending(worker, entry, reason);
         let now = end.now();

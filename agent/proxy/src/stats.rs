@@ -20,6 +20,8 @@ use ha_core::routing::counters::{SumCounter, TimingPhase};
 use ha_core::routing::proxy_stats::{
     BackendCounters, FrontendCounters, ProxyCounters, ServerCounters,
 };
+use ha_core::routing::replies::ReplyFilter;
+use ha_core::routing::trials::Trials;
 use ha_core::routing::view::{FrontendView, Routes, View};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -41,6 +43,8 @@ pub(super) struct ServerStats {
     /// Whether the newest connect failed.
     failing: AtomicBool,
     connects: Mutex<ConnectFilter>,
+    replies: Mutex<ReplyFilter>,
+    trials: Mutex<Trials>,
 }
 
 #[derive(Debug, Default)]
@@ -334,6 +338,8 @@ impl ServerStats {
             connect_errors: AtomicU64::new(0),
             failing: AtomicBool::new(false),
             connects: Mutex::default(),
+            replies: Mutex::default(),
+            trials: Mutex::default(),
         }
     }
 
@@ -413,6 +419,14 @@ impl ServerStats {
         is_single: impl FnOnce() -> bool,
     ) -> bool {
         lock(&self.connects).admits(now, connect, is_single)
+    }
+
+    pub(super) fn replies(&self) -> std::sync::MutexGuard<'_, ReplyFilter> {
+        lock(&self.replies)
+    }
+
+    pub(super) const fn trials(&self) -> &Mutex<Trials> {
+        &self.trials
     }
 
     /// Records that the server is alive. Returns whether the previous connect had failed.

@@ -3,7 +3,7 @@
 //! Workers share only [`Shared`] and the handoff queues. `run` has the worker's main loop.
 
 use super::cutoff;
-use super::entry::{SessionEntry, Side, SocketWatch};
+use super::entry::{REPLY_INTERVAL, SessionEntry, Side, SocketWatch};
 use super::outbox::Outbox;
 use super::pause::PausedSessions;
 use super::shared::Shared;
@@ -19,16 +19,19 @@ use ha_core::base::time::Instant;
 use ha_core::model::Protocol;
 use ha_core::routing::balance::{Loads, RoundRobinStates};
 use ha_core::routing::close::CloseReason;
-use ha_core::routing::dispatch::{Dispatch, DispatchContext, Forward, Step, StepResult};
+use ha_core::routing::dispatch::{
+    Dispatch, DispatchContext, Forward, RecentBinding, Step, StepResult, binding_after_trial,
+};
 use ha_core::routing::journal::JournalEntry;
 use ha_core::routing::session_log::LogLine;
 use ha_core::routing::sticky_use::StickyUse;
+use ha_core::routing::trials::Trials;
 use ha_core::routing::view::{ServerView, View};
 use std::cell::{Cell, RefCell, RefMut};
 use std::net::{IpAddr, SocketAddr};
 use std::pin::pin;
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::sync::futures::Notified;
@@ -235,6 +238,10 @@ impl Worker {
 
     /// Advances a dispatch with this worker's view and load-balancing state.
     pub(super) fn next_step(&self, dispatch: &mut Dispatch, happened: StepResult) -> Step {
+        self.decide(|context| dispatch.step(happened, context))
+    }
+
+    fn decide<T>(&self, decision: impl FnOnce(&mut DispatchContext<'_>) -> T) -> T {
         let counted = self.counted_view();
         let mut context = DispatchContext {
             view: counted.view(),
@@ -246,7 +253,7 @@ impl Worker {
             },
             pending: self.shared.binder(),
         };
-        dispatch.step(happened, &mut context)
+        decision(&mut context)
     }
 
     /// Counts a new session, which the caller passes to [`Worker::add_session`] without yielding.
@@ -322,7 +329,28 @@ impl Worker {
     }
 
     pub(super) fn note_received(&self, entry: &Arc<SessionEntry>, from: Side, bytes: usize) {
-        self.sweep.count(entry, from, bytes, self.coarse());
+        let now = self.coarse();
+        self.sweep.count(entry, from, bytes, now);
+        match from {
+            Side::Client if entry.reply().is_awaited() => {
+                self.sweep.check_no_later(entry, REPLY_INTERVAL, now)
+            }
+            Side::Server if entry.reply().is_report_due(now) => self.note_reply(entry),
+            _ => {}
+        }
+    }
+
+    fn note_reply(&self, entry: &SessionEntry) {
+        let Some(tried) = entry.note_reply(&self.shared, self.coarse()) else {
+            return;
+        };
+        let binding =
+            self.decide(|context| binding_after_trial(entry.client().ip(), tried, context));
+        if let Some((key, proposal)) = binding.filter(|_| self.has_lease()) {
+            self.shared
+                .binder()
+                .bind(key, proposal, RecentBinding::Replace);
+        }
     }
 
     pub(super) fn note_sent(&self, entry: &SessionEntry, to: Side) {
@@ -355,7 +383,10 @@ impl Worker {
         view: &View,
         now: Instant,
     ) -> Result<u32, CloseReason> {
-        let (next, is_progress_due) = entry.check_timers(self.coarse(), now)?;
+        let (mut next, is_progress_due) = entry.check_timers(self.coarse(), now)?;
+        if entry.review_request(&self.shared, self.coarse(), None) {
+            next = next.min(REPLY_INTERVAL);
+        }
         if is_progress_due {
             self.record_progress(entry);
         }
@@ -443,6 +474,10 @@ impl Loads for WorkerLoads<'_> {
         shared
             .client_sessions()
             .any_open(shared.now(), client, server)
+    }
+
+    fn trials(&self, server: ServerId) -> Option<&Mutex<Trials>> {
+        Some(self.counted.server(server)?.trials())
     }
 
     fn random(&mut self) -> u64 {

@@ -228,6 +228,7 @@ structs! {
         down_for: Duration::ZERO,
         fullconn: 0,
         expected_up: 0,
+        avoid_hung: false,
         server_fin_timeout: Duration::ZERO,
         keepalive: KEEPALIVE,
         send_proxy: SendProxy::Off,

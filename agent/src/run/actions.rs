@@ -41,6 +41,7 @@ fn prepare(action: &ActionConfig) -> Result<Action, BoxError> {
         name: action.name.clone(),
         command,
         service: action.service.clone(),
+        ports: action.ports.clone(),
         by_hand: action.by_hand,
         user: user.transpose()?,
         directory: action.directory.clone(),

@@ -68,6 +68,7 @@ pub async fn handle_proxy_events(mut news: mpsc::Receiver<ProxyEvent>, driver: D
             ProxyEvent::ConnectFailed { server } => driver.send(Event::ConnectFailed(server)),
             ProxyEvent::ConnectWorked { server } => driver.send(Event::ConnectWorked(server)),
             ProxyEvent::ClientConnect(connect) => driver.send(Event::ClientConnect(connect)),
+            ProxyEvent::Exchange(seen) => driver.send(Event::Exchange(seen)),
             ProxyEvent::ServerHeard { server, at } => {
                 driver.send(Event::ServerHeard { server, at })
             }

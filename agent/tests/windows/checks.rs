@@ -178,6 +178,7 @@ pub async fn run(command: Vec<String>, timeout: Duration) -> ActionOutput {
         name: "a".to_owned(),
         command,
         service: None,
+        ports: Vec::new(),
         by_hand: false,
         user: None,
         directory: None,

@@ -12,6 +12,7 @@ pub mod edit;
 pub mod join;
 pub mod rebalance;
 pub mod removal;
+pub mod restart;
 pub mod schedule;
 pub mod settings;
 pub mod summary;

@@ -123,6 +123,7 @@ pub const TABLE: &[(&str, &str, Handler, Option<Access>)] = &[
     ),
     ("GET", "/change", page!(change::confirm), OPERATOR),
     ("POST", "/change", page!(change::execute), OPERATOR),
+    ("GET", "/restarts/*", page!(restart::result), VIEWER),
     ("GET", "/rebalance", page!(rebalance::show), VIEWER),
     ("POST", "/rebalance", page!(rebalance::submit), OPERATOR),
     ("GET", "/users", page!(users::list), ADMIN),

@@ -116,6 +116,9 @@ impl Screen {
         let mut snapshot = snapshot::fetch(&client, source.host.wall().0).await?;
         if self.kind == ScreenKind::Services {
             snapshot.add_outages(&mut client, &self.zone).await;
+            if source.role >= Access::Operator && snapshot.status.cut_off.is_empty() {
+                snapshot.add_offers(&client).await;
+            }
         }
         if self.kind == ScreenKind::Nodes {
             snapshot.add_owner_history(&mut client).await?;

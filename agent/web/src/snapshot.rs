@@ -5,10 +5,12 @@ use ha_admin_client::vip_moves;
 use ha_config::month::Day;
 use ha_config::time_text::TimeZone;
 use ha_proto::control::{
-    BackendStats, EventRecord, EventsRequest, Failover, FailoversRequest, NotifiesRequest,
-    NotifyInfo, OutagePeriod, OutagesReply, OutagesRequest, ServerStatus, Stats, StatsReply,
-    StatsRequest, StatusReply, StatusRequest, TokenInfo,
+    BackendStats, EventRecord, EventsRequest, Failover, FailoversRequest, NodeOffers,
+    NotifiesRequest, NotifyInfo, OffersRequest, OutagePeriod, OutagesReply, OutagesRequest,
+    ServerStatus, Stats, StatsReply, StatsRequest, StatusReply, StatusRequest, TokenInfo,
 };
+use std::collections::BTreeSet;
+use std::time::Duration;
 use tokio_stream::StreamExt as _;
 use tonic::Status;
 
@@ -31,6 +33,8 @@ pub struct Snapshot {
     pub failovers: Vec<Failover>,
     /// The join tokens. Only an admin's Nodes page fetches them.
     pub tokens: Vec<TokenInfo>,
+    /// The actions of the nodes whose services fail. Only an operator's Services page fetches them.
+    pub offers: Vec<NodeOffers>,
     /// The recent outages. Empty if the cluster keeps no history yet.
     pub outages: OutagesReply,
     /// The days that `outages` covers, oldest first.
@@ -55,6 +59,21 @@ impl Snapshot {
         if let Ok(reply) = client.outages(request).await {
             self.outages = reply.into_inner();
         }
+    }
+
+    /// Fetches `offers`.
+    pub async fn add_offers(&mut self, client: &Client) {
+        let failed = self.status.problems.iter().flat_map(|p| &p.failed_services);
+        let nodes = BTreeSet::from_iter(failed.map(|service| service.node.as_str()));
+        // A slow node must neither hold up the page nor hide the buttons of the others.
+        let calls = nodes
+            .into_iter()
+            .map(|node| tokio::time::timeout(OFFERS_WITHIN, offers_of(client.clone(), node)));
+        let replies = futures_util::future::join_all(calls).await;
+        self.offers = replies
+            .into_iter()
+            .filter_map(|reply| reply.ok()?.ok()?)
+            .collect();
     }
 
     /// Fetches `moves`, `failovers` and `vacancies`.
@@ -117,6 +136,21 @@ const STRIPS_MAX: usize = 50;
 pub const OUTAGE_DAYS: usize = 30;
 /// The number of entries in the VIP owner history.
 const MOVES: u32 = 10;
+const OFFERS_WITHIN: Duration = Duration::from_secs(1);
+
+/// The service actions of a node, or `None` if it is not a member.
+pub async fn offers_of(mut client: Client, node: &str) -> Result<Option<NodeOffers>, Status> {
+    let request = OffersRequest {
+        nodes: vec![node.to_owned()],
+        without_state: true,
+    };
+    let nodes = client.offers(request).await?.into_inner().nodes;
+    let mut found = nodes.into_iter().find(|n| n.node == node);
+    if let Some(found) = &mut found {
+        found.offers.retain(|offer| !offer.service.is_empty());
+    }
+    Ok(found)
+}
 
 /// Fetches a snapshot. Without a leader, the agent returns its last known state.
 pub async fn fetch(client: &Client, now_ms: u64) -> Result<Snapshot, Status> {

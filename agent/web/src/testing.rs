@@ -240,6 +240,25 @@ fn needed(method: &str) -> Access {
     }
 }
 
+fn offers() -> OffersReply {
+    let offer = |action: &str, service: &str, ports| Offer {
+        action: action.into(),
+        service: service.into(),
+        ports,
+        ..Offer::default()
+    };
+    let node = NodeOffers {
+        node: "node-1".into(),
+        offers: vec![
+            offer("spoc", "<Spooler>", vec![5555]),
+            offer("proxy", "Proxy", vec![]),
+            offer("script", "", vec![]),
+        ],
+        ..NodeOffers::default()
+    };
+    OffersReply { nodes: vec![node] }
+}
+
 fn reply(method: &str, status: &StatusReply) -> Vec<u8> {
     match method {
         "Status" => status.encode_to_vec(),
@@ -303,6 +322,7 @@ fn reply(method: &str, status: &StatusReply) -> Vec<u8> {
             ..EventRecord::default()
         }
         .encode_to_vec(),
+        "Offers" => offers().encode_to_vec(),
         "Failovers" => FailoversReply {
             failovers: vec![Failover {
                 number: 2,

@@ -31,6 +31,7 @@ pub mod patch;
 mod problems;
 pub mod rebalance;
 pub mod removal;
+pub mod restart;
 mod scene;
 pub mod schedule;
 mod servers;

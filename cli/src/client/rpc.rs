@@ -72,8 +72,6 @@ impl Cluster {
         /// A client's sticky sessions and pins.
         whereis(client: String): WhereisRequest -> WhereisReply;
         endpoints(frontend: String): EndpointsRequest -> EndpointsReply;
-        /// The actions and services of each node.
-        offers(): OffersRequest -> OffersReply;
         /// A sign-in link to the responding agent's web UI.
         page_link(): PageLinkRequest -> PageLinkReply;
         /// One failover report by number, or all with 0.
@@ -96,6 +94,12 @@ impl Cluster {
         outages(since_ms: u64, until_ms: u64, service: String): OutagesRequest -> OutagesReply;
         /// The notification channels and their queues.
         notifies(): NotifiesRequest -> NotifiesReply;
+    }
+
+    /// The actions and services of each node.
+    pub async fn offers(&mut self) -> Result<OffersReply, Failure> {
+        self.call_any(Retry::Idempotent, OffersRequest::default(), rpc!(offers))
+            .await
     }
 
     commands! {

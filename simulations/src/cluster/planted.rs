@@ -54,6 +54,10 @@ pub enum Planted {
     PauseResetsJobs,
     /// A follower counts its own isolation as the leader's silence.
     NoFirstTurn,
+    /// The VIP owner overlooks unanswered requests.
+    OverlooksHang,
+    /// The VIP owner stops hearing of replies, and takes each session for unanswered.
+    InventsHang,
     /// A candidate waits less long for a vote than a slow disk takes to store it.
     IgnoresLateVotes,
     /// A planned move of the VIP resets the open connections.

@@ -17,6 +17,7 @@ mod cuts;
 mod devices;
 mod excuses;
 mod former_owner;
+mod hangs;
 mod history;
 mod host;
 mod judge;

@@ -3,6 +3,7 @@
 //! ```text
 //! say TEXT       send TEXT at once              answer TEXT    read a request, then send TEXT
 //! slow TEXT      send one byte per second       silent         accept and send nothing
+//! reset          reset at the first request
 //! ```
 //!
 //! TEXT may contain the escapes `\r` and `\n`. The server closes the connection after sending it.
@@ -34,6 +35,8 @@ fn treat(mut stream: TcpStream, how: &str) {
     let mut heard = [0; 4096];
     match word {
         "silent" => while stream.read(&mut heard).is_ok_and(|n| n > 0) {},
+        // Closing a socket with unread data resets its connection.
+        "reset" => drop(stream.peek(&mut heard)),
         "slow" => {
             for byte in text.bytes() {
                 if stream.write_all(&[byte]).is_err() {

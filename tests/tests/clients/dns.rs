@@ -33,10 +33,12 @@ impl NameServer {
         NameServer { process, hosts }
     }
 
-    /// Points the name at that machine, or removes it.
-    fn says(&self, machine: Option<&Machine>) {
-        let line = machine.map_or_else(String::new, |m| format!("{} {NAME}\n", m.ip4()));
-        std::fs::write(&self.hosts, line).expect("a file of hosts");
+    /// Points the name at these machines, or removes it.
+    fn says<'a>(&self, machines: impl IntoIterator<Item = &'a Machine>) {
+        let lines = machines
+            .into_iter()
+            .map(|m| format!("{} {NAME}\n", m.ip4()));
+        std::fs::write(&self.hosts, String::from_iter(lines)).expect("a file of hosts");
         self.process.signal(libc::SIGHUP);
     }
 }
@@ -149,6 +151,33 @@ fn a_server_follows_its_dns_name_and_survives_its_removal() {
     });
 
     no_client_reaches_an_agent(&cluster);
+}
+
+#[test]
+#[ignore = "end-to-end test: use tests/run"]
+fn a_server_leaves_a_stale_address_of_its_dns_name() {
+    require_root!("dnsmasq");
+    let mut cluster = Cluster::machines_only(Plan {
+        config: config(),
+        ..Plan::beside_others()
+    });
+    let leader = cluster.machine(1).namespace().to_owned();
+    let _resolvers = Resolvers::ask(client_of(&cluster), [leader].into_iter());
+    let names = NameServer::start(client_of(&cluster));
+    cluster.start_server(3);
+    cluster.init(1);
+    cluster.wait_for_owner(SOON);
+    names.says([cluster.machine(2)]);
+    wait::until("the stale address to be in use", SOON, || {
+        let status = cluster.cli_json(&["status"])?;
+        let is_stale = status["servers"][0]["address"] == cluster.machine(2).ip4().to_string();
+        is_stale.then_some(()).ok_or(status.to_string())
+    });
+    names.says([cluster.machine(2), cluster.machine(3)]);
+    wait::until("the other address to serve", SOON * 2, || {
+        let session = Session::open(client_of(&cluster), cluster.address_on(PORT), SOON);
+        session.map(drop).map_err(|error| error.to_string())
+    });
 }
 
 fn client_of(cluster: &Cluster) -> &Machine {

@@ -11,6 +11,7 @@ mod differential;
 mod dns;
 mod groups;
 mod hostile;
+mod hung;
 mod imported;
 mod monitoring;
 mod netbios;

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use ha_tests::cluster::{Cluster, Config};
+use ha_tests::hangs;
 use ha_tests::netns::Machine;
 use ha_tests::require_root;
 use ha_tests::scenario::SOON;
@@ -69,6 +70,15 @@ fn names_and_shares_of_samba_are_reached_through_the_virtual_ip() {
             "{port} {name}: {reported}"
         );
     }
+
+    let share = format!("//{vip}/share");
+    for device in 1..=9 {
+        hangs::act_as(&cluster, device);
+        let words = ["smbclient", "-s", "/dev/null", "-N", &share, "-c", "ls"];
+        run(client, &words).expect("a listing");
+    }
+    hangs::scan(&cluster, 445);
+    hangs::assert_no_mark(&cluster);
     drop(samba);
 }
 

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use ha_tests::cluster::{Cluster, Config};
+use ha_tests::hangs;
 use ha_tests::observer::Observer;
 use ha_tests::require_root;
 use ha_tests::scenario::SOON;
@@ -88,9 +89,12 @@ fn a_print_service_answers_through_the_virtual_ip() {
         .collect();
     cluster.wait_for_all_serving();
     let to = cluster.address_on(cups::PORT);
-    for _ in 0..6 {
+    for device in 1..=9 {
+        hangs::act_as(&cluster, device);
         cups::assert_ipp_answer(&cups::get_printers(cluster.topology().client(1), to));
     }
+    hangs::scan(&cluster, cups::PORT);
+    hangs::assert_no_mark(&cluster);
     let old = cluster.wait_for_agreed_owner(SOON);
     cluster.kill_machine(old);
     cluster.wait_for_other_owner(old, SOON);

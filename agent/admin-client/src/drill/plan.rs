@@ -1,10 +1,11 @@
 //! Decides whether a drill may run, which steps it has, and in which order.
 
 use ha_core::base::units::{count, span};
+use ha_core::control::availability::port_of_subject;
 use ha_core::control::conditions::ConditionKind;
 use ha_core::control::drill::{Fault, SURVIVOR_FIRST_VERSION};
 use ha_proto::AdminMode;
-use ha_proto::control::{DrillNode, DrillSurveyReply, StatusReply};
+use ha_proto::control::{Condition, DrillNode, DrillSurveyReply, StatusReply};
 use serde::{Deserialize, Serialize};
 
 use crate::health::is_healthy;
@@ -101,6 +102,18 @@ fn check_release(status: &StatusReply) -> Result<(), Refusal> {
     })
 }
 
+/// Whether the condition is a hang in a backend without `avoid_hung`, which must refuse nothing.
+fn is_only_reported(status: &StatusReply, condition: &Condition) -> bool {
+    let Some((path, _)) = port_of_subject(&condition.subject) else {
+        return false;
+    };
+    condition.kind == ConditionKind::ServerHung.word()
+        && !status
+            .servers
+            .iter()
+            .any(|s| s.avoid_hung && s.path() == path)
+}
+
 /// The first reason why the cluster is not fit to lose its VIP owner. `status` is the leader's.
 pub(super) fn health_problem(status: &StatusReply) -> Option<String> {
     if status.virtual_ips.is_empty() {
@@ -113,6 +126,7 @@ pub(super) fn health_problem(status: &StatusReply) -> Option<String> {
     let unrelated = ["backup-failed", "notify-failed", "mesh", "same"];
     let faults = status.conditions.iter().filter(|c| c.severity != "notice");
     let faults = faults.filter(|c| !unrelated.contains(&c.kind.as_str()));
+    let faults = faults.filter(|c| !is_only_reported(status, c));
     // A fault of the segment comes first, because it explains the lack of redundancy.
     if let Some(condition) = faults.min_by_key(|c| c.kind != ConditionKind::SegmentFault.word()) {
         return Some(condition.text.clone());
@@ -605,5 +619,19 @@ pub(super) mod tests {
                 .message
                 .contains("b runs 0.2.0")
         );
+    }
+
+    #[test]
+    fn a_hang_prevents_a_drill_only_with_the_key() {
+        let mut status = healthy();
+        status.conditions.push(Condition {
+            kind: ConditionKind::ServerHung.word().into(),
+            subject: format!("{}:515", status.servers[0].path()),
+            severity: "warning".into(),
+            ..Condition::default()
+        });
+        assert_eq!(health_problem(&status), None);
+        status.servers[0].avoid_hung = true;
+        assert!(health_problem(&status).is_some());
     }
 }

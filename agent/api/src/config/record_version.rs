@@ -306,6 +306,15 @@ mod tests {
         assert_eq!((found, at(5)), (Some(("backup".to_owned(), 1)), None));
     }
 
+    #[test]
+    fn avoid_hung_is_refused_until_version_6_is_active() {
+        let text =
+            "[[backend]]\navoid_hung = true\nname = 'b'\nserver = [{ name = 's', node = 'n' }]";
+        let at = |version| problem("c", text, &parsed(text), RecordVersion(version));
+        let found = at(5).map(|problem| (problem.key, problem.line));
+        assert_eq!((found, at(6)), (Some(("avoid_hung".to_owned(), 2)), None));
+    }
+
     /// The file with the defaults of the versions before 5.
     fn parsed(text: &str) -> ClusterConfig {
         let mut config = ha_config::parse_cluster("c", text).unwrap().config;

@@ -571,7 +571,13 @@ impl ControlService {
         let facts = cx.consensus.facts();
         let mut members: Vec<_> = facts.members.values().collect();
         members.sort_by_key(|m| &m.name);
+        members.retain(|m| r.nodes.is_empty() || r.nodes.contains(&m.name));
+        let without_state = r.without_state;
         let offers = members.into_iter().map(|member| async move {
+            let r = pb::OffersRequest {
+                nodes: Vec::new(),
+                without_state,
+            };
             let offers = match member.id == cx.member.id {
                 true => actions::offers_of_node(cx, r).await.map_err(Status::from),
                 false => self.query_member(member.id, "OffersOfNode", r).await,

@@ -130,6 +130,7 @@ fn prominence(what: &EventKind) -> Prominence {
         | EventKind::ServerWentUp { .. }
         | EventKind::BackendWentDown { .. } => Prominence::Service,
         _ if is(ConditionKind::ServerDown) || is(ConditionKind::BackendDown) => Prominence::Service,
+        _ if is(ConditionKind::ServerHung) => Prominence::Service,
         _ => Prominence::Ordinary,
     }
 }

@@ -97,7 +97,7 @@ impl<'a> Failures<'a> {
                     .map(|b| config.display_names.backend_name(b)),
             );
             return Some(format!(
-                "No server of {names} accepted new clients on at least one port."
+                "No server of {names} served new clients on at least one port."
             ));
         }
         Some(describe(&failed, have_all_failed))

@@ -137,7 +137,7 @@ fn period(
         ),
         Some(ServiceState::NoServer) => (
             "no-server",
-            "No server accepted new clients on at least one port.",
+            "No server served new clients on at least one port.",
         ),
         Some(ServiceState::Drill) => ("drill", "A failover drill interrupted the virtual IP."),
         Some(ServiceState::Drained) => (

@@ -6,6 +6,7 @@
 
 mod applications;
 mod checks;
+mod hangs;
 mod nodes;
 mod others;
 mod routes;
@@ -64,6 +65,7 @@ pub(super) fn group(
         grouping.backends();
         grouping.ports();
         grouping.restarting_nodes();
+        grouping.hangs();
         grouping.servers();
         grouping.connectivity();
         grouping.full_frontends();

@@ -4,7 +4,8 @@ use crate::conditions::ConditionWatch;
 use ha_core::base::time::Timestamp;
 use ha_core::control::conditions::Condition;
 use ha_core::control::conditions::ConditionKind::{
-    self, Advisory, BackendDown, NodeIneligible, PortDown, QuorumLost, ServerDown, VipDown,
+    self, Advisory, BackendDown, NodeIneligible, PortDown, QuorumLost, ServerDown, ServerHung,
+    VipDown,
 };
 use ha_core::control::problem::{Problem, ProblemId, ProblemKind, Symptom};
 use ha_core::model::Severity;
@@ -17,8 +18,14 @@ use std::collections::BTreeMap;
 /// The symptoms that a problem lists in the reply, which still has all conditions.
 const LISTED_MAX: usize = 100;
 /// What a node without quorum observes itself. All but the first need a survivor.
-const KNOWN_WITHOUT_QUORUM: [ConditionKind; 5] =
-    [QuorumLost, VipDown, BackendDown, PortDown, ServerDown];
+const KNOWN_WITHOUT_QUORUM: [ConditionKind; 6] = [
+    QuorumLost,
+    VipDown,
+    BackendDown,
+    PortDown,
+    ServerDown,
+    ServerHung,
+];
 
 /// Everything that is wrong, most severe first.
 pub(super) struct Symptoms {
@@ -92,6 +99,13 @@ impl Symptoms {
         };
         let card = problem.card.clone();
         let listed = problem.symptoms.iter().take(LISTED_MAX);
+        let failed = card
+            .failed_services
+            .into_iter()
+            .map(|(node, ports)| pb::FailedService {
+                node,
+                ports: ports.into_iter().map(u32::from).collect(),
+            });
         pb::Problem {
             kind: word(id.kind).to_owned(),
             subject: id.subject.clone(),
@@ -102,6 +116,7 @@ impl Symptoms {
             next_step: card.next_step,
             cause: card.cause,
             command: card.command,
+            failed_services: failed.collect(),
             symptoms: listed.map(|symptom| self.condition(symptom)).collect(),
         }
     }

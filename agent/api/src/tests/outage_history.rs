@@ -191,7 +191,7 @@ async fn the_cause_names_the_program_and_the_machines_that_failed() {
         Vec::from_iter(periods.into_iter().map(|p| p.text)),
         [
             "Spooler was not answering on a and b.",
-            "No server of app accepted new clients on at least one port."
+            "No server of app served new clients on at least one port."
         ]
     );
 }

@@ -14,12 +14,12 @@ use http_body_util::BodyExt as _;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
-const PASSWORD: &str = "first-password";
+pub(super) const PASSWORD: &str = "first-password";
 /// Long enough for replication and for a retry of the pending sessions.
 const SETTLE: Duration = Duration::from_secs(10);
 
 #[derive(Clone)]
-struct Browser {
+pub(super) struct Browser {
     host: u8,
     origin: &'static str,
     /// The header with the credentials.
@@ -36,7 +36,13 @@ impl Browser {
     }
 
     /// Sends a POST if there is a `form`.
-    async fn send(&self, cluster: &TestCluster, node: u8, path: &str, form: &str) -> HttpResponse {
+    pub(super) async fn send(
+        &self,
+        cluster: &TestCluster,
+        node: u8,
+        path: &str,
+        form: &str,
+    ) -> HttpResponse {
         let request = if form.is_empty() {
             Request::get(path)
         } else {
@@ -92,7 +98,13 @@ impl Browser {
     }
 
     /// Submits a form with the session's CSRF token. The cookie is kept, whatever the reply says.
-    async fn submit(&self, cluster: &TestCluster, node: u8, path: &str, form: &str) -> u16 {
+    pub(super) async fn submit(
+        &self,
+        cluster: &TestCluster,
+        node: u8,
+        path: &str,
+        form: &str,
+    ) -> u16 {
         let page = text(self.send(cluster, node, "/account", "").await).await;
         let token = &page.split_once("name=\"token\" value=\"").unwrap().1[..64];
         self.send(cluster, node, path, &format!("token={token}&{form}"))
@@ -102,14 +114,14 @@ impl Browser {
     }
 }
 
-async fn text(reply: HttpResponse) -> String {
+pub(super) async fn text(reply: HttpResponse) -> String {
     let body = timeout(SETTLE, reply.into_body().collect())
         .await
         .expect("the end of the response");
     String::from_utf8(body.unwrap().to_bytes().to_vec()).unwrap()
 }
 
-async fn set_alice(cluster: &TestCluster, create: bool, role: &str, password: &str) {
+pub(super) async fn set_alice(cluster: &TestCluster, create: bool, role: &str, password: &str) {
     let request = pb::SetUserRequest {
         name: "alice".into(),
         role: role.into(),
@@ -127,7 +139,7 @@ async fn start() -> TestCluster {
     cluster
 }
 
-async fn alice(cluster: &TestCluster, node: u8) -> Browser {
+pub(super) async fn alice(cluster: &TestCluster, node: u8) -> Browser {
     let mut browser = Browser::at(1);
     assert_eq!(browser.sign_in(cluster, node, "alice", PASSWORD).await, 303);
     assert!(browser.reads(cluster, node).await);

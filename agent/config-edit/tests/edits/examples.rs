@@ -518,6 +518,16 @@ fn an_older_cluster_gets_a_service_without_display_names() {
 }
 
 #[test]
+fn a_new_service_avoids_hung_servers_from_version_6() {
+    for (version, has_key) in [(5, false), (6, true)] {
+        let cluster = members(SITE).at_version(version);
+        let values = [("name".to_owned(), "second".to_owned())];
+        let edited = add_service("dispatcher-suite").edit(SITE, &cluster, &values.into(), 0);
+        assert_eq!(edited.unwrap().text.contains("avoid_hung"), has_key);
+    }
+}
+
+#[test]
 fn a_mail_server_gets_the_usual_port() {
     for (typed, password, stored) in [
         ("10.0.0.25", "", "10.0.0.25:25"),

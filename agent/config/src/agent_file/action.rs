@@ -1,6 +1,8 @@
 //! `[[action]]`: commands that the cluster may run on this node.
 
 use super::platform::{WINDOWS, is_absolute};
+use crate::bounded_list::BoundedList;
+use crate::cluster_file::{RawPorts, port_range};
 use crate::problems::Checker;
 use crate::units::ConfigDuration;
 use crate::values::{NAME_REMEDY, is_name};
@@ -15,6 +17,8 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// The default for a service: systemd allows 90 s to stop and 90 s to start.
 const SERVICE_TIMEOUT: Duration = Duration::from_secs(190);
 const ACTIONS_MAX: usize = 256;
+/// The ports of one action, counting each port of a range.
+const PORTS_MAX: usize = 256;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ActionConfig {
@@ -27,6 +31,8 @@ pub struct ActionConfig {
     pub control: Option<ServiceControl>,
     /// The service that the action restarts.
     pub service: Option<String>,
+    /// The ports on which that service listens, in ascending order.
+    pub ports: Vec<u16>,
     /// `None`: the agent's user.
     pub user: Option<String>,
     /// The working directory; `None`: `/`, or the system directory on Windows.
@@ -57,6 +63,9 @@ pub struct RawAction {
     /// In place of `command`: the Windows service or systemd unit to restart. `ha-cli service` can
     /// then also start and stop it.
     pub service: Option<Spanned<String>>,
+    /// Up to 256 ports on which `service` listens: `[5022, "5014-5019"]`. If one fails, its problem
+    /// card offers to restart this service.
+    pub ports: Option<Spanned<BoundedList<RawPorts, PORTS_MAX>>>,
     /// Maximum run time. Default: `"30s"`; for a service `"190s"`.
     pub timeout: Option<Spanned<ConfigDuration>>,
     /// Account to run as. Linux only. Default: the agent's.
@@ -130,12 +139,46 @@ fn parse(checker: &mut Checker<'_>, raw: &RawAction) -> ActionConfig {
             verb: "restart",
         }),
         service: raw.service.as_ref().map(|s| s.get_ref().clone()),
+        ports: parse_ports(checker, raw),
         user: raw.user.as_ref().map(|u| u.get_ref().clone()),
         directory: raw.directory.as_ref().map(|d| d.get_ref().clone()),
         timeout: checker.positive("action.timeout", raw.timeout.as_ref(), default),
         idempotent: raw.idempotent,
         by_hand: manual.value.map_or(raw.service.is_some(), |m| *m.get_ref()),
     }
+}
+
+fn parse_ports(checker: &mut Checker<'_>, raw: &RawAction) -> Vec<u16> {
+    const KEY: &str = "action.ports";
+    let Some(listed) = &raw.ports else {
+        return Vec::new();
+    };
+    let at = listed.span().start;
+    if raw.service.is_none() {
+        let remedy = "name the `service` that listens on them, or remove `ports`";
+        checker.problem(at, KEY, "`ports` without `service`", remedy);
+    }
+    let mut ports = BTreeSet::new();
+    for entry in listed.get_ref().iter() {
+        match port_range(entry) {
+            // One port above the limit is enough to refuse a huge range.
+            Ok(range) => ports.extend((range.first..=range.last).take(PORTS_MAX + 1)),
+            Err(found) => {
+                let remedy = "write ports from 1 to 65535, or ranges: [5022, \"5014-5019\"]";
+                checker.problem(at, KEY, found, remedy);
+            }
+        }
+    }
+    if ports.len().max(listed.get_ref().found()) > PORTS_MAX {
+        let found = format!("more than {PORTS_MAX} ports");
+        checker.problem(
+            at,
+            KEY,
+            found,
+            "list only the ports that devices or health checks use",
+        );
+    }
+    Vec::from_iter(ports)
 }
 
 /// Returns the configured command, which is empty for a service.
@@ -190,6 +233,7 @@ fn service_actions(action: &ActionConfig) -> Vec<ActionConfig> {
             verb,
         }),
         service: None,
+        ports: Vec::new(),
         ..action.clone()
     };
     verbs.map(one).collect()

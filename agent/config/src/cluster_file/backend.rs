@@ -62,6 +62,9 @@ pub struct RawBackend {
     pub redispatch: Option<bool>,
     /// This many consecutive failed client connections count as one failed check.
     pub observe: Option<Spanned<u32>>,
+    /// New TCP connections avoid a server that accepts requests and answers none, while another
+    /// server answers. Otherwise such a server is only reported (`server-hung`). Default: `false`.
+    pub avoid_hung: Option<bool>,
     /// For an application that chooses its own active server. While this many servers are up, those
     /// that answer their check with the wrong status, content or exit code are `passive`, and the
     /// status stays OK.
@@ -191,6 +194,7 @@ pub(crate) fn parse(checker: &mut Checker<'_>, b: &RawBackend) -> Backend {
         retries: b.retries.as_ref().map_or(default.retries, |r| *r.get_ref()),
         redispatch: b.redispatch.unwrap_or(default.redispatch),
         observe: b.observe.as_ref().map(|o| *o.get_ref()),
+        avoid_hung: b.avoid_hung.unwrap_or(default.avoid_hung),
         expected_up: b.expected_up.unwrap_or(default.expected_up),
         pins: pin::parse_all(checker, b, &servers),
         on_up,

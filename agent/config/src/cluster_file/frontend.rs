@@ -477,7 +477,7 @@ fn tls_evidence(backend: &Backend) -> Option<String> {
 
 /// Parses a port or range, which is TCP unless it has a protocol prefix. The error is the invalid
 /// value.
-pub(super) fn port_range(raw: &RawPorts) -> Result<PortRange, String> {
+pub(crate) fn port_range(raw: &RawPorts) -> Result<PortRange, String> {
     let port = |n: i64| u16::try_from(n).ok().filter(|p| *p > 0);
     match raw {
         RawPorts::One(n) => port(*n).map(PortRange::tcp).ok_or_else(|| n.to_string()),

@@ -324,6 +324,20 @@ fn actions_are_validated() {
 }
 
 #[test]
+fn a_service_action_names_its_ports() {
+    let with = |keys: &str| agent(&format!("[[action]]\nname = 'a'\n{keys}"));
+    let config = with("service = 's'\nports = [22, '14-16', 15]").unwrap();
+    assert_eq!(config.actions[0].ports, [14, 15, 16, 22]);
+    for (keys, remedy) in [
+        ("service = 's'\nports = [0]", "1 to 65535"),
+        ("service = 's'\nports = ['1-257']", "list only"),
+        ("command = ['/bin/true']\nports = [1]", "remove `ports`"),
+    ] {
+        assert_first(&with(keys).unwrap_err(), "action.ports", "", remedy);
+    }
+}
+
+#[test]
 fn a_service_action_generates_start_stop_and_restart() {
     let text = "[[action]]\nname = \"again\"\nservice = \"spoc\"\ntimeout = \"2m\"";
     let actions = agent(text).unwrap().actions;

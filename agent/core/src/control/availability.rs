@@ -49,6 +49,8 @@ pub enum Availability {
     PortsDown(BTreeMap<u16, Instant>),
     VipDown,
     VipUnreachable,
+    /// No server answers on a port. The outage is proven only up to the last failed request.
+    Hung(Range<Instant>),
     Available,
 }
 
@@ -60,6 +62,7 @@ impl Availability {
             Self::PortsDown(_) => "port-down",
             Self::VipDown => "vip-down",
             Self::VipUnreachable => "vip-unreachable",
+            Self::Hung(_) => "hung",
             Self::Available => "available",
         }
     }
@@ -74,6 +77,14 @@ impl Availability {
     }
 }
 
+/// What a client needs. Each includes the previous one.
+#[derive(Clone, Copy)]
+enum Need {
+    Server,
+    Port(u16),
+    Reply(u16),
+}
+
 impl Serving {
     /// When the application on this VIP owner began to fail, once that is critical.
     pub fn application_outage(&self) -> Option<Instant> {
@@ -82,25 +93,58 @@ impl Serving {
     }
 
     pub fn of_service(&self, routes: &Routes, frontend: &FrontendView) -> Availability {
-        if let Some(since) = self.unserved_since(routes, frontend, None) {
+        if let Some(since) = self.unserved_since(routes, frontend, Need::Server) {
             return Availability::NoServer(since);
         }
         let listeners = &frontend.spec.listeners;
         let mut failed = BTreeMap::new();
         for port in listeners.iter().filter_map(single_tcp_port) {
-            if let Some(since) = self.unserved_since(routes, frontend, Some(port)) {
+            if let Some(since) = self.unserved_since(routes, frontend, Need::Port(port)) {
                 failed.insert(port, since);
             }
         }
         if !failed.is_empty() {
             return Availability::PortsDown(failed);
         }
-        self.of_vip(|at| {
+        let of_vip = self.of_vip(|at| {
             frontend.addresses.contains(&at.ip())
                 && listeners
                     .iter()
                     .any(|l| l.contains(Protocol::Tcp, at.port()))
-        })
+        });
+        let hangs = self.hung_ports(routes, frontend).into_values();
+        match hangs.max_by_key(|outage| outage.end) {
+            Some(outage) if of_vip == Availability::Available => Availability::Hung(outage),
+            _ => of_vip,
+        }
+    }
+
+    /// The marked ports of servers whose clients find no answer on any other server of the frontend.
+    pub(super) fn hung_ports(
+        &self,
+        routes: &Routes,
+        frontend: &FrontendView,
+    ) -> BTreeMap<(ServerId, u16), Range<Instant>> {
+        let mut found = BTreeMap::new();
+        let listeners = &frontend.spec.listeners;
+        for (backend, server) in servers_behind(routes, frontend) {
+            for (&port, mark) in self.marks(server.id) {
+                let is_used = server.port == Some(port)
+                    || listeners.iter().any(|l| l.contains(Protocol::Tcp, port));
+                if is_used
+                    && gets_clients(backend, server)
+                    && let Some(since) = self.unserved_since(routes, frontend, Need::Reply(port))
+                {
+                    found.insert((server.id, port), since..mark.end);
+                }
+            }
+        }
+        found
+    }
+
+    /// A server's marked ports, with the time from the first unanswered request to the last.
+    pub(super) fn marks(&self, server: ServerId) -> impl Iterator<Item = (&u16, &Range<Instant>)> {
+        self.servers.get(&server).into_iter().flat_map(|r| &r.marks)
     }
 
     /// The state of a service that `uses` some ports of the VIPs, apart from its servers.
@@ -114,18 +158,17 @@ impl Serving {
         }
     }
 
-    /// Since when no server has served the frontend, or one `port` of it.
+    /// Since when no server has met a need of the frontend's clients.
     fn unserved_since(
         &self,
         routes: &Routes,
         frontend: &FrontendView,
-        port: Option<u16>,
+        need: Need,
     ) -> Option<Instant> {
         let mut latest = None;
         for (backend, server) in servers_behind(routes, frontend) {
-            let port = port.map(|port| server.port.unwrap_or(port));
             let record = self.servers.get(&server.id);
-            let stopped_at = record.and_then(|record| record.stopped_at(port));
+            let stopped_at = record.and_then(|record| record.stopped_at(need, server.port));
             let fails = record.is_some_and(|r| r.gets_clients) && stopped_at.is_some();
             let is_cut_off = frontend.spec.is_direct() && server.has_direct_fault;
             if gets_clients(backend, server) && !is_cut_off && !fails {
@@ -167,6 +210,7 @@ pub(super) struct ServerRecord {
     pub gets_clients: bool,
     /// The first failure of each failing port.
     pub ports: BTreeMap<u16, Instant>,
+    pub marks: BTreeMap<u16, Range<Instant>>,
     failing_since: Option<Instant>,
     /// When it last began to serve.
     serves_since: Instant,
@@ -179,6 +223,7 @@ impl ServerRecord {
         ServerRecord {
             gets_clients: false,
             ports: BTreeMap::new(),
+            marks: BTreeMap::new(),
             failing_since: None,
             serves_since: now,
             served_until: now,
@@ -206,17 +251,30 @@ impl ServerRecord {
     pub fn forget_failures(&mut self) {
         self.failing_since = None;
         self.ports.clear();
+        self.marks.clear();
     }
 
     const fn serves(&self) -> bool {
         self.gets_clients && self.failing_since.is_none()
     }
 
-    /// Since when it has served nobody, or nobody on `port`.
-    fn stopped_at(&self, port: Option<u16>) -> Option<Instant> {
+    /// Since when it has not met the need. A server's `own_port` replaces that of the frontend.
+    fn stopped_at(&self, need: Need, own_port: Option<u16>) -> Option<Instant> {
         let whole = (!self.serves()).then_some(self.served_until);
-        let on_port = port.and_then(|port| self.ports.get(&port).copied());
-        whole.into_iter().chain(on_port).min()
+        let (Need::Port(port) | Need::Reply(port)) = need else {
+            return whole;
+        };
+        let port = own_port.unwrap_or(port);
+        let closed = self.ports.get(&port).copied();
+        let mark = self
+            .marks
+            .get(&port)
+            .filter(|_| matches!(need, Need::Reply(_)));
+        whole
+            .into_iter()
+            .chain(closed)
+            .chain(mark.map(|m| m.start))
+            .min()
     }
 }
 
@@ -229,12 +287,12 @@ pub(super) fn single_tcp_port(range: &PortRange) -> Option<u16> {
     (range.protocol == Protocol::Tcp && range.first == range.last).then_some(range.first)
 }
 
-/// The subject of a `port-down` condition.
+/// The subject of a `port-down` condition, or with a server that of `server-hung`.
 pub(super) fn subject_of_port(frontend: &str, port: u16) -> String {
     format!("{frontend}:{port}")
 }
 
-/// The frontend and the port of a `port-down` condition.
+/// The frontend or server and the port of such a subject.
 pub fn port_of_subject(subject: &str) -> Option<(&str, u16)> {
     let (frontend, port) = subject.rsplit_once(':')?;
     Some((frontend, port.parse().ok()?))

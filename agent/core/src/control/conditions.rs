@@ -14,6 +14,7 @@ pub mod log;
 mod nodes;
 mod outages;
 mod owner_probe;
+mod packet_loss;
 mod segment;
 mod survivors;
 mod tracker;
@@ -30,6 +31,7 @@ use crate::base::time::{Timestamp, outlasting};
 use crate::control::availability::Serving;
 use crate::control::controller::{FaultTolerance, NodeReport, ObstacleKind, STEADY_FOR};
 use crate::control::hooks::is_written_on;
+use crate::control::packet_loss::LinkLosses;
 use crate::control::revert_guard::Confirmation;
 use crate::control::vip_probe::{RouteFault, VipVerdict};
 use crate::model::check::HealthReason;
@@ -109,6 +111,7 @@ pub struct Situation<'a> {
     pub awaited_to_stop: &'a [NodeId],
     pub confirmation: Confirmation,
     pub probe: &'a VipVerdict,
+    pub links: &'a LinkLosses,
     pub unreachable: &'a BTreeSet<NodeId>,
     pub reports: &'a BTreeMap<NodeId, NodeReport>,
     pub tolerance: Option<&'a FaultTolerance>,
@@ -132,6 +135,7 @@ impl Situation<'_> {
         found.extend(self.nodes_ineligible());
         found.extend(self.redundancy());
         found.extend(self.segment_faults());
+        found.extend(self.packet_loss());
         found.extend(self.unpolled_nodes());
         found.extend(self.unconfirmed_subnets());
         found.extend(self.lost_relay());

@@ -180,7 +180,7 @@ impl Controller {
         match event {
             // These are at most evidence.
             Event::Tick | Event::ServerHeard { .. } | Event::DeadServers(_) => {}
-            Event::ClientConnect(_) | Event::VipCheckFailing(_) => {}
+            Event::ClientConnect(_) | Event::Exchange(_) | Event::VipCheckFailing(_) => {}
             Event::Raft(status) => self.on_raft(now, status, &mut actions),
             Event::Applied(facts) => self.on_applied(now, facts, &mut actions),
             Event::LeaseAnswered {
@@ -198,7 +198,7 @@ impl Controller {
                 result,
                 report,
             } => {
-                self.on_peer_reply(from, lease, result.err(), &report);
+                self.on_peer_reply(now, from, lease, result.err(), &report);
                 if result.is_ok() {
                     self.on_lease_answered(from, lease, timing::lease_under(&self.inputs, &report));
                 }

@@ -41,6 +41,8 @@ const FAILOVER_TIMEOUTS_MAX: u32 = 4;
 const STEP_MIN: Duration = Duration::from_secs(60);
 /// A follower may apply its report later than the leader acknowledges it.
 const APPLIED_WITHIN: Duration = Duration::from_secs(10);
+/// Each failed request prolongs a hang, and each report of that is a log entry.
+const HANG_REPORTED_EVERY: Duration = Duration::from_secs(10);
 
 /// One node's observations that may be missing from the replicated history.
 #[derive(Default)]
@@ -67,6 +69,8 @@ pub struct Observer {
     has_lost_network: bool,
     leader_heard_at: Instant,
     isolation: Isolation,
+    has_unreported_hang: bool,
+    next_hang_report: Instant,
 }
 
 impl Observer {
@@ -375,7 +379,22 @@ impl Observer {
                     self.revision += 1;
                 }
             }
+            if let Some(hang) = seen.hang.filter(|hang| hang.end > from.boot) {
+                let unserved = (Evidence::Owner, ServiceState::NoServer);
+                self.add(
+                    service,
+                    now.wall_at(hang.start),
+                    now.wall_at(hang.end),
+                    unserved,
+                );
+                self.has_unreported_hang = true;
+            }
             self.findings.insert(seen.service, finding);
+        }
+        if self.has_unreported_hang && now.boot >= self.next_hang_report {
+            self.has_unreported_hang = false;
+            self.next_hang_report = now.boot + HANG_REPORTED_EVERY;
+            self.revision += 1;
         }
         // A removed service has existed for a part of this interval.
         for (service, finding) in &before {

@@ -93,6 +93,7 @@ pub fn notice(facts: &Facts, failover_timeout: Duration, now: Timestamp) -> Opti
             effect: "Each such move resets the open connections.".to_owned(),
             next_step: advice(&pauses),
             command: "ha-cli events --grep stall".to_owned(),
+            ..Card::default()
         },
         symptoms: Vec::new(),
     })

@@ -8,6 +8,7 @@
 use crate::base::time::Timestamp;
 use crate::control::conditions::{Condition, ConditionKind};
 use crate::model::Severity;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// One cause, and everything that follows from it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -141,4 +142,9 @@ pub struct Card {
     pub next_step: String,
     /// A command that helps with the next step.
     pub command: String,
+    /// Where the web UI offers a restart.
+    pub failed_services: FailedServices,
 }
+
+/// The nodes whose application has stopped or hangs, each with the ports that are known to fail.
+pub type FailedServices = BTreeMap<String, BTreeSet<u16>>;

@@ -43,6 +43,8 @@ pub struct Backend {
     pub redispatch: bool,
     /// This many consecutive failed client connections count as one failed check; `None`: disabled.
     pub observe: Option<u32>,
+    /// Whether new connections avoid a server that is marked as hung.
+    pub avoid_hung: bool,
     /// While this many servers are up, those that fail their checks are passive; 0: none is.
     pub expected_up: u32,
     /// In the order of the file.
@@ -55,6 +57,10 @@ pub struct Backend {
     pub source: Source,
     /// `None`: the servers' certificates are not monitored.
     pub certificate: Option<CertificateRule>,
+}
+
+impl Backend {
+    pub const AVOID_HUNG_SINCE: RecordVersion = RecordVersion(6);
 }
 
 impl Default for Backend {
@@ -76,6 +82,7 @@ impl Default for Backend {
             retries: 3,
             redispatch: true,
             observe: None,
+            avoid_hung: false,
             expected_up: 0,
             servers: Vec::new(),
             send_proxy: SendProxy::default(),

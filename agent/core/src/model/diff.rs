@@ -302,7 +302,7 @@ differences!(of_backend(style), Backend {
     connect_timeout as shown, server_timeout as shown, server_fin_timeout as shown, keepalive as shown,
     queue_timeout as shown, maxqueue as shown, retries as shown, redispatch as shown, observe as shown, send_proxy as shown,
     server_close as shown, pins as shown, on_up as shown, source as shown, certificate as shown,
-    expected_up as shown,
+    expected_up as shown, avoid_hung as shown,
 } but name, servers);
 differences!(of_http, HttpMode { forwardfor as shown, request_timeout("http_request_timeout") as shown } but);
 differences!(of_server(style), Server {

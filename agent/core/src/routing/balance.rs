@@ -15,12 +15,14 @@ use crate::base::hash::mix;
 use crate::base::id::ServerId;
 use crate::base::time::Timestamp;
 use crate::model::{Balance, HashKey};
+use crate::routing::trials::Trials;
 use crate::routing::view::{BackendView, ClientKind, ServerView};
 use crate::state::overlay::Liveness;
 use crate::state::stick::StickTable;
 use hash::{HashSeed, point_of};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::sync::Mutex;
 
 /// The result of [`pick`]. Servers are indexes into [`BackendView::servers`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,6 +51,10 @@ pub trait Loads {
     /// Whether the client has a TCP session to the server that it has not closed. It may be slow.
     fn has_session(&self, _client: IpAddr, _: ServerId) -> bool {
         false
+    }
+    /// When clients have tried the server during its hang. Without that record, none does.
+    fn trials(&self, _: ServerId) -> Option<&Mutex<Trials>> {
+        None
     }
     /// A uniformly distributed random number.
     fn random(&mut self) -> u64;

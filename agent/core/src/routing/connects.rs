@@ -9,11 +9,11 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 /// An unchanged result is repeated, because events can be lost and a check may have contradicted it.
-const REPEAT_AFTER: Duration = Duration::from_secs(2);
+pub(super) const REPEAT_AFTER: Duration = Duration::from_secs(2);
 /// Limits the events of a port on which only some connects fail. A recovery is never delayed.
 const FAILURES_APART: Duration = Duration::from_millis(500);
 /// Limits the memory and the events that a scan of a wide range causes.
-const PORTS_MAX: usize = 64;
+pub(super) const PORTS_MAX: usize = 64;
 
 /// A finished TCP connect to a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

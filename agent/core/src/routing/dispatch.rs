@@ -13,7 +13,7 @@
 //! binding moves only after the connect, so that a port on which no server listens moves nobody.
 //! A client that any server could take reserves a limited slot before `Bind`, and skips `Wait`.
 //! `retry` decides what follows a failed connect, and `departure` when a silent server is left.
-//! `job_wait` starts over for a job that has found no server.
+//! `job_wait` starts over for a job that has found no server. `hung` avoids a server that hangs.
 //!
 //! A UDP connect proves nothing. A closed port shows only after the first datagram, and the caller
 //! then reports [`StepResult::ConnectFailed`]. Such a flow is redispatched immediately, because
@@ -25,10 +25,12 @@
 
 mod binding;
 mod departure;
+mod hung;
 mod job_wait;
 mod retry;
 mod step;
 
+pub use hung::binding_after_trial;
 pub(crate) use retry::TURN_AROUND;
 pub use step::{
     AskAgent, BindingState, COMMIT_WAIT, DispatchContext, Forward, PendingBindings, QueueRequest,
@@ -40,6 +42,7 @@ use crate::base::time::Timestamp;
 use crate::model::{Mode, Protocol};
 use crate::routing::balance::{ClientInfo, GroupClient, Pick, member, open_to_new_clients, pick};
 use crate::routing::close::CloseReason;
+use crate::routing::replies;
 use crate::routing::view::{BackendView, ClientKind, FrontendView, ServerView, Target, View};
 use crate::routing::waiters::Queue;
 use crate::state::overlay::Liveness;
@@ -60,6 +63,9 @@ pub struct Dispatch {
     failed: Vec<ServerId>,
     /// Servers whose queue was full.
     full: Vec<ServerId>,
+    /// Hung servers that the current choice avoids, and the one that it tries.
+    hung: Vec<ServerId>,
+    trial: Option<ServerId>,
     /// The server to retry.
     again: Option<ServerId>,
     retried: u32,
@@ -131,6 +137,8 @@ impl Dispatch {
             route: None,
             failed: Vec::new(),
             full: Vec::new(),
+            hung: Vec::new(),
+            trial: None,
             again: None,
             retried: 0,
             asked: None,
@@ -291,6 +299,9 @@ impl Dispatch {
     fn choose(&mut self, ctx: &mut DispatchContext<'_>) -> Step {
         let routes = &ctx.view.routes;
         let frontend = routes.frontend_at(self.protocol, self.local);
+        if let Some(frontend) = frontend {
+            self.avoid_hung(frontend, ctx);
+        }
         let mut own = self.sticky_server(ctx.view, ctx.now);
         let mut suspect = None;
         if let Some(server) = own.filter(|server| server.is_suspect()) {
@@ -298,8 +309,10 @@ impl Dispatch {
             own = self.sticky_server(ctx.view, ctx.now);
         }
         // Since the last attempt, the client may have moved, or its own server may have recovered.
-        let again = self.again.take();
-        let again = suspect
+        let again = self.again.take().filter(|id| !self.hung.contains(id));
+        let again = self
+            .trial
+            .or(suspect)
             .or(again.filter(|id| own.is_none_or(|own| own.id == *id || self.is_avoided(own))));
         self.followed = None;
         let backend = frontend.and_then(|f| self.backend_for(f, own, again, ctx));
@@ -308,7 +321,7 @@ impl Dispatch {
         };
         self.slot = None;
         self.binding_move = BindingMove::None;
-        self.route = Some(Route::of(frontend, backend.clone()));
+        self.route = Some(Route::of(frontend, backend.clone(), self.local.port()));
         let again = again.and_then(|again| {
             let same = |s: &ServerView| s.id == again && s.accepts(ClientKind::Bound);
             let pinned = backend.pinned(self.client);
@@ -326,6 +339,12 @@ impl Dispatch {
             }
             Pick::Nothing => return Step::GiveUp(self.failure_reason()),
         };
+        self.trial.take_if(|id| *id != backend.servers[i].id);
+        if self.trial.is_some() {
+            // The binding follows only a reply.
+            self.tie = Tie::Diverted;
+            return self.wait(i);
+        }
         if self.is_pinned() {
             // A pinned client needs no binding.
             self.tie = Tie::Belongs;
@@ -547,6 +566,8 @@ impl Dispatch {
             self.phase = Phase::Unproven(i);
             return Step::Forward(forward);
         }
+        let port = server.port.unwrap_or(self.local.port());
+        let is_watched = route.watches_replies && !replies::RAW_PRINTING.contains(&port);
         Step::Forward(Forward {
             server: server.id,
             client_timeout: route.client_timeout,
@@ -558,11 +579,16 @@ impl Dispatch {
             binding,
             send_proxy: route.backend.send_proxy,
             server_close: route.backend.server_close,
+            watched_port: is_watched.then_some(port),
+            is_trial: self.trial == Some(server.id),
         })
     }
 
     fn excludes(&self, server: &ServerView) -> bool {
-        server.cut.is_some() || self.failed.contains(&server.id) || self.full.contains(&server.id)
+        server.cut.is_some()
+            || self.failed.contains(&server.id)
+            || self.full.contains(&server.id)
+            || self.hung.contains(&server.id)
     }
 
     /// The frontend's backend, or the chosen member of its group.
@@ -604,7 +630,10 @@ impl Dispatch {
                     // A backup server that is giving up its sticky clients may still accept new
                     // ones.
                     let takes = s.accepts(ClientKind::Bound) || s.accepts(ClientKind::New);
-                    takes && is_right && !self.has_fallen_silent(s, view)
+                    takes
+                        && is_right
+                        && !self.has_begun_to_hang(s)
+                        && !self.has_fallen_silent(s, view)
                 })
             }
             Queue::Backend { .. } => self.backend_in(view).is_some_and(|b| {
@@ -691,6 +720,7 @@ struct Route {
     backend: Arc<BackendView>,
     /// The frontend is direct, so no rules return the replies to a client's address to the proxy.
     is_direct: bool,
+    watches_replies: bool,
     mode: Mode,
     client_timeout: Duration,
     client_fin_timeout: Duration,
@@ -699,10 +729,11 @@ struct Route {
 }
 
 impl Route {
-    fn of(frontend: &FrontendView, backend: Arc<BackendView>) -> Route {
+    fn of(frontend: &FrontendView, backend: Arc<BackendView>, port: u16) -> Route {
         Route {
             backend,
             is_direct: frontend.spec.is_direct(),
+            watches_replies: replies::is_watched(&frontend.spec, port),
             mode: frontend.spec.mode,
             client_timeout: frontend.spec.client_timeout,
             client_fin_timeout: frontend.spec.client_fin_timeout,

@@ -56,7 +56,7 @@ fn of_server(frontend: &Frontend, place: &Placement<'_>, usability: Usability) -
         port: place.server.port.filter(|port| !asked_for(*port)),
         name: place.name(),
         // These clients connect to the server's own address.
-        serves: usability.works() || usability == Usability::DirectFault,
+        serves: usability.works() || matches!(usability, Usability::DirectFault | Usability::Hung),
     })
 }
 

@@ -1,6 +1,7 @@
 //! Answers whether a server can take a client. Routing, the guards and every display use this answer.
 
 use crate::base::id::ServerId;
+use crate::base::time::Instant;
 use crate::model::{AdminState, StickyPolicy};
 use crate::routing::view::{ClientKind, Routes, ServerView};
 use crate::state::overlay::Liveness;
@@ -17,6 +18,8 @@ pub enum Usability {
     Suspect,
     /// Its latest check or connect has failed. As in HAProxy, clients try it until the verdict.
     Failing,
+    /// It accepts requests and answers none. With `avoid_hung` it is only a last resort.
+    Hung,
     /// It answers no probe, and is only a last resort.
     Silent,
     /// Direct mode cannot forward to it. The proxy may still connect.
@@ -34,11 +37,12 @@ pub enum Usability {
 
 impl Usability {
     /// The words of the API.
-    const WORDS: [(Self, &str); 11] = [
+    const WORDS: [(Self, &str); 12] = [
         (Self::Serving, "serving"),
         (Self::MayBeCold, "may-be-cold"),
         (Self::Suspect, "suspect"),
         (Self::Failing, "failing"),
+        (Self::Hung, "hung"),
         (Self::Silent, "silent"),
         (Self::DirectFault, "direct-fault"),
         (Self::StickyOnly, "sticky-only"),
@@ -55,7 +59,10 @@ impl Usability {
 
     /// Whether it is up by its checks, although its clients fail.
     pub const fn fails(self) -> bool {
-        matches!(self, Self::Failing | Self::Silent | Self::DirectFault)
+        matches!(
+            self,
+            Self::Failing | Self::Hung | Self::Silent | Self::DirectFault
+        )
     }
 
     pub fn word(self) -> &'static str {
@@ -81,6 +88,7 @@ impl ServerView {
             _ if self.is_draining() => Usability::StickyOnly,
             _ if self.failing => Usability::Failing,
             _ if self.has_direct_fault => Usability::DirectFault,
+            _ if self.hang.is_some() => Usability::Hung,
             _ if self.is_suspect() => Usability::Suspect,
             _ if self.liveness == Liveness::MayBeCold => Usability::MayBeCold,
             _ => Usability::Serving,
@@ -103,6 +111,11 @@ impl ServerView {
         let is_in_reserve = self.substitute.is_some_and(|link| !link.now)
             || (self.reclaimed && who == ClientKind::Bound);
         is_admitted && !is_in_reserve && self.cut.is_none()
+    }
+
+    /// Since when new connections avoid it because it hangs. Only then may a mark change a decision.
+    pub fn avoided_since(&self) -> Option<Instant> {
+        self.hang.as_ref()?.avoided_since
     }
 
     pub fn is_suspect(&self) -> bool {

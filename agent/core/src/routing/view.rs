@@ -9,7 +9,7 @@ use crate::model::{
     Persistence, Pin, Protocol, SendProxy, Source, StickyPolicy,
 };
 use crate::state::direct::direct_problem;
-use crate::state::overlay::{EarlyService, Liveness, Overlay};
+use crate::state::overlay::{EarlyService, Hang, Liveness, Overlay};
 use crate::state::server_status::StateCause;
 use crate::state::stick::{StickEntry, StickKey, StickTable};
 use crate::state::{Facts, placement, server_status};
@@ -126,6 +126,7 @@ pub struct ServerView {
     pub liveness: Liveness,
     /// Its ports that have been closed for so long that a sticky client does not retry them.
     pub overdue_ports: BTreeSet<u16>,
+    pub hang: Option<Hang>,
     /// Its machine has been silent for longer than a freeze, so its TCP sessions are judged.
     pub dead: bool,
     /// Its machine is shutting down, and other servers take its clients.
@@ -567,6 +568,7 @@ pub(crate) fn backend_view(facts: &Facts, b: &Backend, overlay: &Overlay) -> Bac
                 has_direct_fault: direct_problem(facts, id).is_some(),
                 liveness,
                 overdue_ports: found.overdue_ports.get(&id).cloned().unwrap_or_default(),
+                hang: found.hangs.get(&id).cloned(),
                 dead: found.dead.contains(&id),
                 restarting: found.restarting.contains(&id) && facts.routes_each_client(b),
                 cut,

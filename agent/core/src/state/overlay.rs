@@ -1,6 +1,7 @@
 //! Local knowledge that affects routing but is not replicated.
 
 use crate::base::id::ServerId;
+use crate::base::time::Instant;
 use crate::model::{Backend, Balance};
 use crate::state::{Facts, placement};
 use std::collections::{BTreeMap, BTreeSet};
@@ -42,6 +43,16 @@ pub struct Findings {
     pub restarting: BTreeSet<ServerId>,
     /// [`Overlay::failing`] while there are such servers. Only then does it affect the routes.
     pub failing_beside_restart: BTreeSet<ServerId>,
+    pub hangs: BTreeMap<ServerId, Hang>,
+}
+
+/// A server accepts requests and answers none.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Hang {
+    /// The server's marked ports.
+    pub ports: BTreeSet<u16>,
+    /// Since when new connections avoid it. That needs `avoid_hung`, and a server without a mark.
+    pub avoided_since: Option<Instant>,
 }
 
 impl Findings {
@@ -107,7 +118,7 @@ impl Facts {
 
     /// Whether the VIP owner can move this backend's clients one by one. Those of an active/passive
     /// backend or a direct frontend follow the replicated health.
-    pub(crate) fn routes_each_client(&self, backend: &Backend) -> bool {
+    pub fn routes_each_client(&self, backend: &Backend) -> bool {
         backend.balance != Balance::ActivePassive
             && !self
                 .frontends_of(&backend.name)

@@ -84,10 +84,16 @@ impl<'a> Placement<'a> {
 
     /// The port whose check failed with `reason`, if exactly one did.
     pub fn failed_port(&self, reason: &HealthReason) -> Option<u16> {
-        let is_combined = !self.check()?.kind.parts().is_empty();
+        let ports = self.failed_ports(reason);
+        (ports.len() == 1).then(|| ports[0])
+    }
+
+    /// The ports whose checks failed with `reason`.
+    pub fn failed_ports(&self, reason: &HealthReason) -> Vec<u16> {
+        let is_combined = self.check().is_some_and(|c| !c.kind.parts().is_empty());
         let mut ports = self.checked_ports();
         ports.retain(|(part, _)| !is_combined || part.is_blamed_in(&reason.text));
-        (ports.len() == 1).then(|| ports[0].1)
+        ports.into_iter().map(|(_, port)| port).collect()
     }
 
     /// The probe for its check from `side`. `None` if it has no check, the check cannot run there,

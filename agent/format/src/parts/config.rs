@@ -129,6 +129,7 @@ structs! {
         on_up: OnUp,
         source: Source,
         [3] expected_up: u32,
+        [6] avoid_hung: bool,
     }
     Group { name: String, balance: GroupBalance, hold_down: Duration, members: Vec<GroupMember> }
     GroupMember { backend: String, clients: Vec<Network>, weight: u16 }

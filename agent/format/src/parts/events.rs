@@ -135,6 +135,8 @@ enums! {
         [5] 24 => ProbeMissing,
         [6] 25 => NodeOverdue,
         [6] 26 => LeftOut,
+        [6] 27 => ServerHung,
+        [6] 28 => PacketLoss,
     }
     EventTarget { 0 => Node(name: String), 1 => Servers(names: Vec<String>) }
     TrustChange {

@@ -129,6 +129,7 @@ pub(super) fn config(at: RecordVersion) -> ClusterConfig {
         redispatch: true,
         observe: Some(5),
         expected_up: 0,
+        avoid_hung: false,
         servers: vec![server(1), server(2)],
         pins: vec![Pin {
             clients: vec![Network::of([10, 9, 0, 0].into(), 24)],
@@ -227,6 +228,7 @@ pub(super) fn config(at: RecordVersion) -> ClusterConfig {
             ),
             Backend {
                 expected_up: u32::from(at >= RecordVersion(3)),
+                avoid_hung: at >= RecordVersion(6),
                 ..backend("c", Balance::Source, purge, None, None)
             },
             backend("d", Balance::First, purge, None, None),

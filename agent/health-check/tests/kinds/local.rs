@@ -11,6 +11,7 @@ fn shell(name: &str, script: &str, timeout: Duration) -> Action {
         name: name.to_owned(),
         command: ["/bin/sh", "-c", script].map(str::to_owned).into(),
         service: None,
+        ports: Vec::new(),
         by_hand: false,
         user: None,
         directory: None,

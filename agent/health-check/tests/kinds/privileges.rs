@@ -16,6 +16,7 @@ async fn status_of_action(user: Option<(u32, u32)>) -> String {
         name: "status".to_owned(),
         command: vec!["/bin/cat".to_owned(), "/proc/self/status".to_owned()],
         service: None,
+        ports: Vec::new(),
         by_hand: false,
         user,
         directory: None,

@@ -140,6 +140,10 @@ async fn forward(
             responded => return responded,
         };
         tracing::debug!(client = %timers.entry().client(), ?reason, "no response was received");
+        let worker = timers.worker();
+        timers
+            .entry()
+            .review_request(worker.shared(), worker.coarse(), Some(reason));
         timers.stop_timers();
         let server = session.take_server();
         match reason {

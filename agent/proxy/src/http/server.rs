@@ -44,8 +44,10 @@ impl ServerConnection {
         // The timers start when the request is sent.
         timers.stop_timers();
         // Headers and body are separate writes, which Nagle's algorithm would delay.
-        let undelayed = stream.set_nodelay();
-        undelayed.map_err(|_| CloseReason::ServerAbort)?;
+        if stream.set_nodelay().is_err() {
+            entry.detach_server();
+            return Err(CloseReason::ServerAbort);
+        }
         let counted = worker.counted_view();
         let server = counted.view().routes.server(forward.server);
         Ok(ServerConnection {
@@ -91,7 +93,7 @@ impl ServerConnection {
         let Some((_, server)) = view
             .routes
             .server(self.id)
-            .filter(|(_, s)| !is_superseded && !s.is_silent())
+            .filter(|(_, s)| !is_superseded && !s.is_silent() && s.avoided_since().is_none())
         else {
             return false;
         };
@@ -153,6 +155,9 @@ impl Drop for ServerConnection {
         let reason = self.timers.failure().unwrap_or(CloseReason::Finished);
         self.held.ending(worker, entry, reason).to_journal();
         self.timers.keep_trace(self.held.take_trace());
+        // HTTP answers every request, so a connection without a reply or a failure was given up.
+        let end = self.timers.failure().unwrap_or(CloseReason::ClientAbort);
+        entry.review_request(worker.shared(), worker.coarse(), Some(end));
         entry.detach_server();
         // Close before freeing the slot, or the server could briefly exceed its `maxconn`.
         drop(socket);

@@ -15,6 +15,9 @@ use http::StatusCode;
 use tonic::{Code, Status};
 
 pub async fn confirm(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
+    if request.form.get("do") == view::restart::WORD {
+        return super::restart::confirm(request).await;
+    }
     let status = status(request).await?;
     let (action, mut confirmation) = confirmation(request, &status)?;
     let mut values = request.form.clone();
@@ -34,6 +37,9 @@ pub async fn confirm(request: &PageRequest<'_>) -> Result<HttpResponse, Status> 
 
 /// If the agent refuses the action, the confirmation is shown again with the reason.
 pub async fn execute(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
+    if request.form.get("do") == view::restart::WORD {
+        return super::restart::execute(request).await;
+    }
     let (status, values) = (status(request).await?, request.form);
     let (action, mut confirmation) = confirmation(request, &status)?;
     let asked = Some(request.asked()?);
@@ -73,7 +79,7 @@ pub async fn execute(request: &PageRequest<'_>) -> Result<HttpResponse, Status> 
 }
 
 /// A guard's message is `cause: remedy`, and its remedy is written for the command line.
-fn guard_refusal(message: &str, can_overrule: bool) -> String {
+pub(super) fn guard_refusal(message: &str, can_overrule: bool) -> String {
     let cause = view::edit::sentence(
         message
             .rsplit_once(": ")
@@ -130,7 +136,7 @@ pub(super) fn unknown(target: &str) -> Status {
     ))
 }
 
-fn page(
+pub(super) fn page(
     request: &PageRequest<'_>,
     status: StatusCode,
     confirmation: &Confirmation,

@@ -1,6 +1,7 @@
 //! Tests the permissions of each route, the CSRF checks and the rendered pages.
 
 mod help;
+mod restart;
 mod schedule;
 mod screens;
 mod settings;
@@ -47,6 +48,7 @@ const CELLS: &str = "
     GET /patch/node-1/windows                            ?++++
     POST /patch/node-1/windows                           ?--!!
     POST /patch/node-1/windows/cancel                    ?--!!
+    GET /restarts/1                                      ?++++
     GET /rebalance                                       ?++++
     POST /rebalance                                      ?--!!
     GET /users                                           ?---+

@@ -3,18 +3,25 @@
 use super::graph::clock;
 use super::scene::server_url;
 use super::states::Tone;
-use super::{age, prose, rebalance, time};
+use super::{age, prose, rebalance, restart, time};
 use crate::form::encoded;
 use crate::manual::{topics, url_of};
+use ha_core::control::availability::port_of_subject;
 use ha_core::control::conditions::ConditionKind::{self, *};
-use ha_proto::control::{Problem, StatusReply};
+use ha_proto::control::{NodeOffers, Problem, StatusReply};
 use maud::{Markup, html};
 
 /// The start of an older problem is shown with its date.
 const RECENT_MS: u64 = 12 * 3_600_000;
 
 /// `is_admin` says whether the user can add and rejoin nodes at present.
-pub(super) fn card(status: &StatusReply, problem: &Problem, now_ms: u64, is_admin: bool) -> Markup {
+pub(super) fn card(
+    status: &StatusReply,
+    offers: &[NodeOffers],
+    problem: &Problem,
+    now_ms: u64,
+    is_admin: bool,
+) -> Markup {
     let (tone, severity, label) = match problem.severity.as_str() {
         "crit" => (Tone::Bad, "critical", "Critical"),
         "notice" => (Tone::Planned, "notice", "Notice"),
@@ -35,6 +42,7 @@ pub(super) fn card(status: &StatusReply, problem: &Problem, now_ms: u64, is_admi
                 @if !problem.cause.is_empty() { p.quiet { (prose(&problem.cause)) } }
                 @if !problem.effect.is_empty() { p { (prose(&problem.effect)) } }
                 @if !problem.next_step.is_empty() { p { b { "What to do: " } (prose(&problem.next_step)) } }
+                (restart::buttons(status, offers, problem))
                 @if has_details { details {
                     summary { "Technical details" }
                     ul.quiet { @for symptom in problem.details() { li { (prose(&symptom.text)) } } }
@@ -111,6 +119,15 @@ fn links(status: &StatusReply, problem: &Problem, is_admin: bool) -> Vec<(String
             Some(server) => link("Show server", &server_url(server)),
             None => link("Show servers", "#machines"),
         },
+        _ if is(&[PacketLoss]) => link("Show nodes", "/nodes"),
+        _ if is(&[ServerHung]) => {
+            // An outage concerns all servers, although its subject names only the first.
+            let path = port_of_subject(subject).filter(|_| problem.severity != "crit");
+            match path.and_then(|(path, _)| status.servers.iter().find(|s| s.path() == path)) {
+                Some(server) => link("Show server", &server_url(server)),
+                None => link("Show servers", "#machines"),
+            }
+        }
         _ if is(&[Connectivity]) => link("Show connectivity", "/nodes#mesh"),
         _ if is(&[HookFailed]) => link("Show managed files", "/nodes#hooks"),
         _ if is(&[ChannelFailed]) => link("Show alerts", "/alerts"),

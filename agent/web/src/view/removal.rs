@@ -6,7 +6,7 @@ use super::scene::change_url;
 use super::{Frame, page, prose};
 use crate::form::encoded;
 use ha_admin_client::redundancy::Fallback;
-use ha_admin_client::states::usability;
+use ha_admin_client::states::enforced_usability;
 use ha_core::base::units::count;
 use ha_proto::control::{ServerStatus, StatusReply};
 use maud::{Markup, html};
@@ -40,7 +40,7 @@ pub fn confirm(
                     @if !names.is_empty() {
                         li { (name) " stops serving " (names.join(", ")) ". Its clients must use other servers, which may not have their print jobs." }
                     }
-                    @if own.iter().any(|s| usability(s).works()) {
+                    @if own.iter().any(|s| enforced_usability(s).works()) {
                         li { (name) " still gets clients. To let their sessions finish, " a href=(change_url("patch", name)) { "empty it with Patch" } " first." }
                     }
                     li { "The cluster deletes the node's labels and the servers that they create. To keep them for another machine, " a href={ "/join?replace=" (encoded(name)) } { "replace the node" } " instead." }

@@ -52,7 +52,7 @@ pub fn services(scene: &Scene<'_>) -> Markup {
         }
     };
     html! {
-        (scene.part("verdict", verdict(status, scene.snapshot.now_ms, scene.allows(Access::Admin))))
+        (scene.part("verdict", verdict(status, &scene.snapshot.offers, scene.snapshot.now_ms, scene.allows(Access::Admin))))
         (super::checklist::single_node(scene))
         (machines(scene))
         (scene.part("facts", facts(scene.snapshot)))

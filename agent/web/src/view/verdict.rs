@@ -3,7 +3,7 @@
 use super::problems::card;
 use super::states::{Tone, has_condition, of_service};
 use crate::health::Health;
-use ha_proto::control::{Problem, StatusReply};
+use ha_proto::control::{NodeOffers, Problem, StatusReply};
 use ha_proto::{Service, Verdict};
 use maud::{Markup, html};
 
@@ -41,7 +41,7 @@ fn may_be_electing(status: &StatusReply, now_ms: u64) -> bool {
     status.cut_off_since_ms > 0 && now_ms.saturating_sub(status.cut_off_since_ms) < election_ms
 }
 
-pub fn verdict(status: &StatusReply, now_ms: u64, is_admin: bool) -> Markup {
+pub fn verdict(status: &StatusReply, offers: &[NodeOffers], now_ms: u64, is_admin: bool) -> Markup {
     let service = Verdict::without_conditions(status).service;
     let (title, shown_max) = match service == Service::CutOff && may_be_electing(status, now_ms) {
         true => (
@@ -60,10 +60,10 @@ pub fn verdict(status: &StatusReply, now_ms: u64, is_admin: bool) -> Markup {
         section #verdict class={ "verdict " (tone.class()) } data-health=(Health::of(service).word()) {
             h1 aria-live="polite" { (title) }
             @if service == Service::None { (service_states(status)) }
-            @if !shown.is_empty() { ul { @for problem in &shown { (card(status, problem, now_ms, is_admin)) } } }
+            @if !shown.is_empty() { ul { @for problem in &shown { (card(status, offers, problem, now_ms, is_admin)) } } }
             @if !more.is_empty() { details #more-findings {
                 summary { @if shown.is_empty() { "Details" } @else { (more.len()) " more" } }
-                ul { @for problem in more { (card(status, problem, now_ms, is_admin)) } }
+                ul { @for problem in more { (card(status, offers, problem, now_ms, is_admin)) } }
             } }
         }
     }
@@ -184,7 +184,7 @@ mod tests {
         let mut status = cluster();
         status.frontends = vec![frontend("auth"), frontend("best")];
         change(&mut status);
-        let html = verdict(&status.observed(), u64::MAX, false).into_string();
+        let html = verdict(&status.observed(), &[], u64::MAX, false).into_string();
         assert!(
             html.contains(&format!("data-health=\"{health}\"")),
             "{html}"
@@ -203,7 +203,7 @@ mod tests {
         status.problems = ["a", "b", "c", "d", Problem::ALERTS_HELD]
             .map(problem)
             .into();
-        let html = verdict(&status, u64::MAX, false).into_string();
+        let html = verdict(&status, &[], u64::MAX, false).into_string();
         let (shown, folded) = html.split_once("more-findings").unwrap();
         assert!(shown.contains("href=\"/alerts\""), "{html}");
         assert!(!folded.contains(Problem::ALERTS_HELD), "{html}");
@@ -221,7 +221,7 @@ mod tests {
             (12, ">02:14 UTC<", ">12m<"),
             (2880, ">1970-01-01 02:14", ">2d<"),
         ] {
-            let html = verdict(&status, (134 + minutes) * 60_000, false).into_string();
+            let html = verdict(&status, &[], (134 + minutes) * 60_000, false).into_string();
             assert!(html.contains(start) && html.contains(length), "{html}");
         }
     }
@@ -285,7 +285,7 @@ mod tests {
             (2600, 3600, "probably down"),
         ] {
             status.election_ms = election_ms;
-            let html = verdict(&status, now_ms, false).into_string();
+            let html = verdict(&status, &[], now_ms, false).into_string();
             assert!(html.contains(words), "{html}");
         }
     }
@@ -295,7 +295,7 @@ mod tests {
         let mut status = cluster();
         lose_quorum(&mut status);
         status.conditions[0].text += ". node-2 does not serve the virtual IP";
-        let html = verdict(&status.observed(), u64::MAX, false).into_string();
+        let html = verdict(&status.observed(), &[], u64::MAX, false).into_string();
         assert_eq!(
             html.matches("<code>ha-agent recover --help</code>").count(),
             1,

@@ -46,6 +46,7 @@ fn effect_of(key: &str) -> &'static str {
         "backup_server" => {
             "HAProxy uses it for pinned clients, and for others only when all active servers are down"
         }
+        "avoid_hung" => "HAProxy keeps using a hung server while it passes its checks",
         "certificate" => "HAProxy does not warn about the servers' certificates",
         "consistency_check" | "same" => "HAProxy does not compare the nodes",
         "directory" => "HAProxy has no sign-in with Active Directory",

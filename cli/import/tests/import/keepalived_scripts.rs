@@ -208,6 +208,7 @@ async fn as_action(case: &Case, id: usize, directory: &Path) -> Observed {
         name: action.name,
         command: action.command,
         service: None,
+        ports: Vec::new(),
         by_hand: false,
         user: None,
         directory: action.directory,

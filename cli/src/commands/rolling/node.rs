@@ -1,6 +1,6 @@
 //! One node's step in a rolling run: drain, work, wait and set ready.
 
-use ha_admin_client::states::usability;
+use ha_admin_client::states::enforced_usability;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -306,8 +306,9 @@ impl NodeStep<'_> {
         let look = |status: &StatusReply, _: u64| {
             let mut servers = status.servers.iter().filter(|s| up.contains(&s.path()));
             let application = status.application_on(self.node).filter(|_| had_application);
-            (servers.all(|s| usability(s).works()) && application.is_none_or(|a| a.is_settled()))
-                .then_some(())
+            (servers.all(|s| enforced_usability(s).works())
+                && application.is_none_or(|a| a.is_settled()))
+            .then_some(())
         };
         let end = wait(
             self.ctx,

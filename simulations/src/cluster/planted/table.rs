@@ -55,6 +55,18 @@ pub const ALL: &[Bug] = &[
         Theme::Site,
         &["former owner sends"],
     ),
+    bug(
+        "overlooks-hang",
+        Planted::OverlooksHang,
+        Theme::Site,
+        &["hang"],
+    ),
+    bug(
+        "invents-hang",
+        Planted::InventsHang,
+        Theme::Site,
+        &["false hang"],
+    ),
     bug("no-first-turn", Planted::NoFirstTurn, Theme::Site, &["job"]),
     bug(
         "ignores-late-votes",

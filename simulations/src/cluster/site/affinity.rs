@@ -44,6 +44,17 @@ impl Affinity {
         self.last.keys().map(|(device, _)| *device).collect()
     }
 
+    pub fn has_device_since(&self, node: usize, since: u64) -> bool {
+        self.last
+            .values()
+            .any(|route| route.node == node && route.opened_at >= since)
+    }
+
+    /// A trial that gets its reply moves the device from a usable server.
+    pub fn on_trial_passed(&mut self, route: Route) {
+        self.last.insert((route.device, route.backend), route);
+    }
+
     fn latest(&self, device: usize) -> Option<Route> {
         let routes = self.last.range((device, 0)..(device + 1, 0));
         routes
@@ -156,7 +167,11 @@ fn check_move(site: &Site, from: Route, to: usize) {
         && site.machine(from.node, |m| {
             m.can_serve() && m.recovered_at < Some(since - SEEN_WITHIN)
         });
-    if has_expired || !(was_idle || site.is_usable_since(from.node, since)) {
+    // A repaired server is avoided until its next trial.
+    let has_hung = site.machine(from.node, |m| {
+        m.has_hung_since(now().saturating_sub(super::hangs::RETURNS_WITHIN))
+    });
+    if has_expired || has_hung || !(was_idle || site.is_usable_since(from.node, since)) {
         return;
     }
     site.violate_unless(
@@ -183,6 +198,8 @@ pub(super) fn check_splits(site: &Site) {
             let machine = &m.machines[open.node];
             let is_in_use = machine.is_connected()
                 && (!is_carried || m.machines[open.owner].is_connected())
+                // A client that leaves a hung server keeps its sessions there.
+                && !machine.has_hung_since(open.opened_at)
                 && !machine.has(Trouble::TakenOut)
                 && !machine.has(Trouble::Restarting);
             let is_job = open.habit.is_job()

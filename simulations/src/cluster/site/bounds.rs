@@ -40,6 +40,8 @@ pub(super) enum Cause {
     ClosedPortDeadline,
     /// The application listens, but neither accepts nor reads.
     StalledApplication,
+    /// The application passes its checks, and answers nobody.
+    HungApplication,
     /// The only servers that can serve have just returned.
     Recovery,
 }
@@ -71,6 +73,8 @@ impl Setup {
             // docs/reference/health-checks.md.
             Cause::StalledApplication => self.time_to_fall(),
             Cause::Recovery => self.time_to_rise(),
+            // docs/reference/hung-applications.md.
+            Cause::HungApplication => 30_000,
         }
     }
 

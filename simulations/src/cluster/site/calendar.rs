@@ -84,6 +84,8 @@ events! {
     FrozenStandbys "freeze of all standbys",
     FrozenFormerOwner "freeze of a former owner",
     SlowDisks "election on slow disks",
+    UnseenHang "hang that passes its checks",
+    UnseenHangOfAll "hang of every application that passes its checks",
     RestartWithAgent "restart of an application and its agent",
     RebootBesideSurvivor "reboot beside a survivor",
     FailureDuringWarmUp "failure during a warm-up",
@@ -104,6 +106,8 @@ pub(super) const FIRST_ABSENCE: usize = SiteEvent::AbsenceWithStop as usize;
 pub(super) const FIRST_NIGHT: usize = SiteEvent::PatchNight as usize;
 /// The events from this index on are the side effects of a backup.
 pub(super) const FIRST_PAUSE: usize = SiteEvent::SwitchPause as usize;
+/// The events from this index on are hangs that no check sees.
+pub(super) const FIRST_HANG: usize = SiteEvent::UnseenHang as usize;
 /// The events from this index on are coincidences, which only their recorded seeds play.
 pub(super) const FIRST_COINCIDENCE: usize = SiteEvent::RestartWithAgent as usize;
 
@@ -242,6 +246,9 @@ async fn happen(site: &Site, event: SiteEvent) {
         | SiteEvent::FrozenStandbys
         | SiteEvent::FrozenFormerOwner
         | SiteEvent::SlowDisks => super::pauses::play(site, event).await,
+        SiteEvent::UnseenHang | SiteEvent::UnseenHangOfAll => {
+            super::hangs::play(site, event, node).await
+        }
         SiteEvent::PaperOut => {
             site.suffer(node, Trouble::Stalled, site.between(20_000, 70_000))
                 .await

@@ -27,6 +27,9 @@ pub(super) fn on_reset(site: &Site, activity: Activity, reset: Reset) {
         _ if is_job && super::pauses::spares_every_job(site) => {
             site.violate(format!("job: a pause cut a job of {activity}"))
         }
+        Reset::ByProxy(route) if site.machine(route.node, Machine::is_hung) => site.violate(
+            format!("job: a hang made the proxy end a session of {activity}"),
+        ),
         Reset::ByProxy(route) if is_job => check_purged_job(site, activity, route),
         Reset::ByProxy(route) => check_purged_session(site, route),
         Reset::LeaseEnded { owner, handover } if is_job => {

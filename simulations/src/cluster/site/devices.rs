@@ -7,6 +7,7 @@ use crate::cluster::planted::Planted;
 use crate::cluster::scheduler::world_ms;
 use crate::controllers::rng::Rng;
 use ha_core::base::hash::mix;
+use ha_core::routing::close::CloseReason;
 use std::fmt;
 
 const KINDS: [&[Habit]; 6] = [
@@ -115,7 +116,12 @@ pub(super) async fn start(site: Site) {
 async fn live(site: Site, activity: Activity) {
     let Activity { device, habit } = activity;
     let mut rng = Rng::new(mix(mix(site.setup.seed) ^ device as u64) ^ habit as u64);
-    let ports = site.setup.ports();
+    let mut ports = site.setup.ports();
+    if site.setup.has_hang() {
+        // Each port needs its own evidence, and real devices poll one port.
+        ports.retain(|(port, _)| *port != 9100);
+        ports.truncate(1);
+    }
     // A second choice at the same moment would take a turn of the round robin.
     if kinds(&site)
         .get(device / site.universe.size())
@@ -170,7 +176,9 @@ async fn transfer(
     lasts: u64,
 ) -> Result<(), Failure> {
     let route = session.route;
-    affinity::on_session(site, route);
+    if !session.is_trial() {
+        affinity::on_session(site, route);
+    }
     if site.setup.warmup(route.backend) > 0 && site.machine(route.node, |m| m.is_cold()) {
         // The warm-up rule has just judged whether the device may be there.
         site.with(|m| m.waits.excuse(activity, excuses::COLD_SERVER, now()));
@@ -184,14 +192,16 @@ async fn transfer(
             return Err(Failure::Reset(reset));
         }
         let is_connected = session.is_connected();
-        if is_connected && !site.machine(route.node, |m| m.is_stalled()) {
+        let is_hung = site.machine(route.node, |m| m.is_hung());
+        let is_patient = activity.habit.is_light_job() || activity.habit == Habit::Holds;
+        if is_connected && !is_hung && !site.machine(route.node, |m| m.is_stalled()) {
             site.with(|m| m.waits.on_served(activity));
             if done >= lasts {
                 return Ok(());
             }
             done += TICK;
             answered_at = now();
-        } else if is_connected && activity.habit.is_job() {
+        } else if is_connected && (activity.habit.is_job() || (is_hung && is_patient)) {
             // The job would wait for its server without the cluster too.
             site.with(|m| m.waits.on_served(activity));
         } else {
@@ -202,8 +212,12 @@ async fn transfer(
                 is_established: true,
             };
             waits::on_target(site, activity, target);
+            if is_hung && now() - answered_at >= super::hangs::PATIENCE {
+                break;
+            }
         }
         world_ms(TICK).await;
     }
+    session.end(CloseReason::ClientAbort);
     Err(Failure::Unanswered)
 }

@@ -40,6 +40,16 @@ impl History {
         timeline
     }
 
+    /// Whether one outage of some service covers that time.
+    pub fn has_outage(&self, time: std::ops::Range<u64>) -> bool {
+        let mut spans = self.reports.values().flatten().flat_map(|(_, spans)| spans);
+        spans.any(|span| {
+            span.finding.1 == ServiceState::NoServer
+                && span.start.0 <= EPOCH_MS + time.start
+                && span.end.0 >= EPOCH_MS + time.end
+        })
+    }
+
     /// Whether any agent ran around that time.
     fn is_observed(&self, at: u64) -> bool {
         let (before, after) = self

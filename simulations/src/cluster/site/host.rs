@@ -16,6 +16,8 @@ use ha_core::control::tickle::ClientConnection;
 use ha_core::routing::connects::{Connect, ConnectFilter};
 use ha_core::routing::gate::Gate;
 use ha_core::routing::jobs::Occasion;
+use ha_core::routing::replies::ReplyFilter;
+use ha_core::routing::trials::Trials;
 use ha_core::routing::view::Routes;
 use ha_core::state::direct::Mac;
 use ha_node::environment::CarryOverHost;
@@ -30,6 +32,9 @@ pub struct Host {
     pub(super) gate: Arc<Gate>,
     planted: Planted,
     state: Mutex<State>,
+    pub(super) replies: Mutex<BTreeMap<ServerId, ReplyFilter>>,
+    /// Indexed by server ID.
+    pub(super) trials: [Mutex<Trials>; 32],
 }
 
 #[derive(Default)]
@@ -74,6 +79,8 @@ impl Host {
             gate,
             planted,
             state: Mutex::default(),
+            replies: Mutex::default(),
+            trials: Default::default(),
         })
     }
 

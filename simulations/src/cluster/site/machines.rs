@@ -48,11 +48,19 @@ pub(super) enum Trouble {
     /// The application listens but does not read, and its listen queue is full. The machine still
     /// acknowledges packets.
     Stalled,
+    /// The application accepts connections, and answers nobody.
+    Hung,
+    /// The same, and it resets each request.
+    ResetsRequests,
     /// The machine can open no connection, but accepts them.
     NoSourcePorts,
 }
 
 impl Trouble {
+    pub const fn is_hang(self) -> bool {
+        matches!(self, Trouble::Hung | Trouble::ResetsRequests)
+    }
+
     const fn affects_server(self) -> bool {
         !matches!(
             self,
@@ -162,6 +170,14 @@ impl Machine {
 
     pub fn is_stalled(&self) -> bool {
         self.has(Trouble::Stalled)
+    }
+
+    pub fn has_hung_since(&self, since: u64) -> bool {
+        self.troubles_since(since).any(|e| e.trouble.is_hang())
+    }
+
+    pub fn is_hung(&self) -> bool {
+        self.present().any(|e| e.trouble.is_hang())
     }
 
     pub fn is_connected(&self) -> bool {
@@ -296,7 +312,10 @@ impl Site {
                     machine.saved_listeners = None;
                 }
                 Trouble::Frozen => machine.thawed_at = now(),
-                Trouble::Unplugged | Trouble::Restarting => {}
+                Trouble::Unplugged
+                | Trouble::Restarting
+                | Trouble::Hung
+                | Trouble::ResetsRequests => {}
             }
             // One freeze is too short for the checks to mark the server down.
             let silence = machine.silence_since(now().saturating_sub(self.setup.time_to_fall()));

@@ -74,6 +74,7 @@ async fn observe(site: &Site, node: usize, running: &Running) {
         if let Some(found) = &mut found {
             tamper::conditions(site.universe.planted, found);
             truth::on_status(site, node, found);
+            super::hangs::check_marks(site, &consensus.facts(), found);
         }
         let mut found = found.unwrap_or_default();
         let status = Vec::from_iter(found.iter().map(|c| c.text.as_str())).join("; ");
@@ -178,6 +179,7 @@ fn conditions(c: &Controller, (now, wall): (Instant, Timestamp)) -> Option<Vec<C
         awaited_to_stop: &[],
         confirmation: Confirmation::Confirmed,
         probe: &c.vip_verdict(),
+        links: &c.link_losses(),
         unreachable: &c.unreachable(),
         reports: &c
             .reachable_reports()

@@ -56,7 +56,7 @@ pub(super) fn spares_every_job(site: &Site) -> bool {
     is_pause && !site.setup.demands_purge()
 }
 
-fn move_vip(site: &Site) {
+pub(super) fn move_vip(site: &Site) {
     let Some((_, leader)) = site.universe.leader() else {
         return site.violate("liveness: the cluster has no leader after a pause".to_owned());
     };

@@ -21,16 +21,17 @@ use ha_core::model::Protocol;
 use ha_core::routing::balance::{Loads, RoundRobinStates};
 use ha_core::routing::connects::Connect;
 use ha_core::routing::dispatch::{
-    AskAgent, COMMIT_WAIT, Dispatch, DispatchContext, Step, StepResult,
+    AskAgent, COMMIT_WAIT, Dispatch, DispatchContext, Forward, Step, StepResult,
 };
 use ha_core::routing::listeners::Listening;
+use ha_core::routing::trials::Trials;
 use ha_core::routing::view::{ServerView, View};
 use ha_core::routing::waiters::Queue;
 use ha_core::state::placement;
 use ha_node::environment::CarryOverHost as _;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// How long after a handover the former owner holds a SYN for its successor.
@@ -174,7 +175,7 @@ pub(super) async fn open(
             let session = found
                 .ok()
                 .flatten()
-                .and_then(|server| accepted.attach(server));
+                .and_then(|forward| accepted.attach(forward));
             return session.ok_or(Failure::Reset(Reset::NoServer { accepted_at }));
         }
         accepted.excuse_stranded_job(accepted_at);
@@ -249,21 +250,21 @@ impl Accepted {
         tamper::view(self.site.universe.planted, &self.running)
     }
 
-    fn step(&self, dispatch: &mut Dispatch, result: StepResult) -> Step {
+    pub fn decide<T>(&self, decision: impl FnOnce(&mut DispatchContext<'_>) -> T) -> T {
         let view = self.view();
         self.site.with(|m| {
             let mut context = DispatchContext {
                 view: &view,
                 now: self.running.clock.expiry_time(),
                 turns: &mut m.sessions.turns,
-                loads: &mut OpenSessions(self.entry.host.counted()),
+                loads: &mut OpenSessions(self.entry.host.counted(), &self.entry.host),
                 pending: &*self.running.binder,
             };
-            dispatch.step(result, &mut context)
+            decision(&mut context)
         })
     }
 
-    async fn dispatch(self) -> Option<ServerId> {
+    async fn dispatch(self) -> Option<Forward> {
         let (client, local) = (
             address_of(self.activity.device),
             SocketAddr::new(VIP, self.port),
@@ -276,7 +277,7 @@ impl Accepted {
                 world_ms(TICK).await;
                 continue;
             }
-            result = match self.step(&mut dispatch, result) {
+            result = match self.decide(|context| dispatch.step(result, context)) {
                 Step::Bind {
                     key,
                     proposal,
@@ -323,7 +324,7 @@ impl Accepted {
                     if self.site.universe.planted != Planted::MoveKeepsSessions {
                         self.entry.host.leave(client, dispatch.abandoned_servers());
                     }
-                    return Some(forward.server);
+                    return Some(forward);
                 }
                 Step::GiveUp(reason) => {
                     if !self.activity.habit.is_job()
@@ -427,7 +428,8 @@ impl Accepted {
             .is_some_and(|server| ask.gives_up_at(Listening::after_closing(&server, open)))
     }
 
-    fn attach(self, server: ServerId) -> Option<Session> {
+    fn attach(self, forward: Forward) -> Option<Session> {
+        let server = forward.server;
         let address = self.view().routes.server(server)?.1.address?;
         let route = Route {
             device: self.activity.device,
@@ -440,19 +442,23 @@ impl Accepted {
             habit: self.activity.habit,
         };
         self.entry.update(|session| session.server = Some(server));
-        Some(Session::new(self, route))
+        Some(Session::new(self, route, forward))
     }
 }
 
-struct OpenSessions(Vec<(IpAddr, ServerId)>);
+struct OpenSessions<'a>(Vec<(IpAddr, ServerId)>, &'a Host);
 
-impl Loads for OpenSessions {
+impl Loads for OpenSessions<'_> {
     fn sessions(&self, server: &ServerView) -> u32 {
         self.0.iter().filter(|(_, id)| *id == server.id).count() as u32
     }
 
     fn has_session(&self, client: IpAddr, server: ServerId) -> bool {
         self.0.contains(&(client, server))
+    }
+
+    fn trials(&self, server: ServerId) -> Option<&Mutex<Trials>> {
+        Some(&self.1.trials[server.0 as usize])
     }
 
     fn random(&mut self) -> u64 {

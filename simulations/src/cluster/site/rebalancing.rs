@@ -47,8 +47,9 @@ pub(super) async fn run(site: &Site) -> Option<()> {
     site.with(|m| std::mem::take(&mut m.routine))
         .iter()
         .for_each(|task| task.abort());
-    site.with(|m| m.waits = Default::default());
-    for device in site.with(|m| m.affinity.devices()) {
+    // A new device may already be bound, although its first session has not begun.
+    let waiting = site.with(|m| std::mem::take(&mut m.waits).devices());
+    for device in &site.with(|m| m.affinity.devices()) | &waiting {
         scheduler::spawn_on(WORLD, live(site.clone(), device));
     }
     world_ms(2000).await;

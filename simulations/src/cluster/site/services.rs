@@ -104,8 +104,9 @@ fn state_of(site: &Site, frontend: &Frontend) -> State {
                 |machine: &Machine| !machine.accepts(port) && machine.has_failed_device;
             m.waits.is_awaited(port) && (is_refused(port) || machines().all(has_failed))
         };
-        let is_whole =
-            |machine: &Machine| site.setup.checked_ports().all(|port| machine.accepts(port));
+        let is_whole = |machine: &Machine| {
+            !machine.is_hung() && site.setup.checked_ports().all(|port| machine.accepts(port))
+        };
         let works = |port| !is_refused(port) && machines().any(|machine| machine.accepts(port));
         if ports.clone().any(fails) {
             State::Fails

@@ -9,14 +9,18 @@ use crate::cluster::scheduler;
 use crate::cluster::sessions::Carried;
 use crate::cluster::traffic::address_of;
 use crate::cluster::universe::VIP;
+use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
 use ha_core::control::carry_over::SessionOrder;
 use ha_core::control::controller::Event;
 use ha_core::model::{OnDown, Protocol};
+use ha_core::routing::close::CloseReason;
+use ha_core::routing::dispatch::{Forward, RecentBinding, binding_after_trial};
 use ha_core::routing::jobs::{
     BULK_WINDOW, BulkMeter, JobWatch, Occasion, RESPONSE_WAIT, REVIEW_EVERY, Ruling,
     SessionEvidence,
 };
+use ha_core::routing::replies::{Outcome, ReplyWatch};
 use ha_core::routing::sticky_use::StickyUse;
 use ha_core::routing::view::View;
 use ha_node::environment::CarryOverHost as _;
@@ -31,6 +35,9 @@ pub(super) struct Session {
     pub route: Route,
     id: u64,
     accepted: Accepted,
+    forward: Forward,
+    reply: ReplyWatch,
+    last_seen: SessionEvidence,
     meter: BulkMeter,
     download: BulkMeter,
     /// When the application last answered.
@@ -47,10 +54,13 @@ pub(super) struct Session {
 }
 
 impl Session {
-    pub fn new(accepted: Accepted, route: Route) -> Session {
+    pub fn new(accepted: Accepted, route: Route, forward: Forward) -> Session {
         Session {
             route,
             id: accepted.site.with(|m| m.sessions.insert(route)),
+            forward,
+            reply: ReplyWatch::default(),
+            last_seen: SessionEvidence::default(),
             meter: BulkMeter::default(),
             download: BulkMeter::default(),
             answered_at: now(),
@@ -91,6 +101,7 @@ impl Session {
                 .any(|e| closes.contains(&e.trouble))
         });
         if is_forgotten && self.is_connected() {
+            self.end(CloseReason::ServerAbort);
             return Some(Reset::ByServer);
         }
         if scheduler::is_paused(route.owner) {
@@ -100,12 +111,73 @@ impl Session {
         let view = self.accepted.view();
         let seen = self.send(clock);
         self.report_sign(clock, &view, seen);
+        self.watch_reply(seen);
+        let resets = self
+            .accepted
+            .site
+            .machine(route.node, |m| m.has(Trouble::ResetsRequests));
+        if resets && seen.unanswered_for.is_some() {
+            self.end(CloseReason::ServerAbort);
+            return Some(Reset::ByServer);
+        }
         if !self.continues(clock, &view, seen) {
             return Some(Reset::ByProxy(route));
         }
         self.review(clock, seen);
         self.refresh_sticky_session(clock, &view);
         None
+    }
+
+    pub const fn is_trial(&self) -> bool {
+        self.forward.is_trial
+    }
+
+    pub fn end(&mut self, reason: CloseReason) {
+        if let Some(outcome) = self.reply.on_end(reason, &self.last_seen) {
+            self.report(outcome);
+        }
+    }
+
+    fn watch_reply(&mut self, seen: SessionEvidence) {
+        self.last_seen = seen;
+        let site = &self.accepted.site;
+        let answers = site.machine(self.route.node, |m| !m.is_stalled() && !m.is_hung());
+        if self.route.habit == Habit::Holds || !answers || !self.is_connected() {
+            if let Some(outcome) = self.reply.review(&seen) {
+                self.report(outcome);
+            }
+            return;
+        }
+        let outcome = self.reply.on_reply();
+        self.report(outcome);
+        if !self.is_trial() || outcome == Outcome::Bytes {
+            return;
+        }
+        let client = address_of(self.route.device);
+        let binding = self
+            .accepted
+            .decide(|cx| binding_after_trial(client, self.route.server, cx));
+        if let Some((key, entry)) = binding {
+            site.with(|m| m.affinity.on_trial_passed(self.route));
+            let binder = self.accepted.running.binder.clone();
+            scheduler::spawn_on(self.route.owner, async move {
+                binder.bind(key, entry, RecentBinding::Replace);
+            });
+        }
+    }
+
+    fn report(&self, outcome: Outcome) {
+        let Some(port) = self.forward.watched_port else {
+            return;
+        };
+        let Route { server, device, .. } = self.route;
+        let host = &self.accepted.entry.host;
+        let mut filters = lock(&host.replies);
+        let filter = filters.entry(server).or_default();
+        if let Some(seen) = filter.admit(host.clock(), (server, port), address_of(device), outcome)
+        {
+            self.accepted.running.driver.send(Event::Exchange(seen));
+        }
     }
 
     /// Returns what the proxy's sockets show afterwards.
@@ -117,7 +189,7 @@ impl Session {
         };
         let site = &self.accepted.site;
         let is_reached = site.reaches(self.route.owner, self.route.node);
-        let is_stalled = site.machine(self.route.node, |m| m.is_stalled());
+        let is_stalled = site.machine(self.route.node, |m| m.is_stalled() || m.is_hung());
         if is_reached {
             self.acknowledged_at = now();
         }

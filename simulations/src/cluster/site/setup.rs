@@ -1,8 +1,8 @@
 //! Draws a site from the seed: its profile, timing, quorum policy and events.
 
 use super::calendar::{
-    EVENTS, FIRST_ABSENCE, FIRST_COINCIDENCE, FIRST_NIGHT, FIRST_OF_SOFTWARE, FIRST_PAUSE,
-    SiteEvent,
+    EVENTS, FIRST_ABSENCE, FIRST_COINCIDENCE, FIRST_HANG, FIRST_NIGHT, FIRST_OF_SOFTWARE,
+    FIRST_PAUSE, SiteEvent,
 };
 use crate::cluster::Run;
 use ha_core::base::hash::mix;
@@ -20,6 +20,16 @@ const ABSENCE_EVERY: u64 = 16;
 const NIGHTS_FROM: u64 = 100_000_000;
 /// These seeds play pauses or slow disks, and so does every eighth seed after them.
 const PAUSES: std::ops::Range<u64> = 199_000_000..200_000_000;
+/// These seeds play hangs, and so does every 16th seed after them.
+const HANGS: std::ops::Range<u64> = 299_000_000..300_000_000;
+/// The profiles with `avoid_hung` whose first backend spreads its devices over all servers.
+const BALANCING: [&str; 5] = [
+    "paragon",
+    "dispatcher-suite",
+    "windows-print",
+    "blueprint-tracker",
+    "imagenow",
+];
 
 /// Repetition raises the weight. `paragon-management` is missing because its servers need labels.
 const PROFILES: [&str; 12] = [
@@ -65,7 +75,8 @@ impl Setup {
         let software = &EVENTS[FIRST_OF_SOFTWARE..FIRST_ABSENCE];
         let absences = &EVENTS[FIRST_ABSENCE..FIRST_NIGHT];
         let nights = &EVENTS[FIRST_NIGHT..FIRST_PAUSE];
-        let pauses = &EVENTS[FIRST_PAUSE..FIRST_COINCIDENCE];
+        let pauses = &EVENTS[FIRST_PAUSE..FIRST_HANG];
+        let hangs = &EVENTS[FIRST_HANG..FIRST_COINCIDENCE];
         // With this question, the seeds in seeds.txt draw the routine events for which they are there.
         let (event, other) = if choose(seed, 61, &[true, false, false]) {
             (
@@ -86,6 +97,9 @@ impl Setup {
             super::tamper::scenario(run.planted).or(coincidence.map(|event| ("paragon", event)));
         let (profile, event, second_event) = match scenario {
             Some((profile, event)) => (profile, event, None),
+            None if HANGS.contains(&seed) || (seed >= HANGS.end && seed % 16 == 2) => {
+                (choose(seed, 4, &BALANCING), choose(seed, 7, hangs), None)
+            }
             None if PAUSES.contains(&seed) || (seed >= PAUSES.end && seed % 8 == 1) => {
                 (choose(seed, 4, &PROFILES), choose(seed, 7, pauses), None)
             }

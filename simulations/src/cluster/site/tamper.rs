@@ -10,6 +10,7 @@ use ha_core::control::conditions::{Condition, ConditionKind};
 use ha_core::control::controller::{CheckPurpose, Event};
 use ha_core::control::lease::{Lease, LeaseRefusal};
 use ha_core::model::Severity;
+use ha_core::routing::replies::Outcome;
 use ha_core::routing::view::{Routes, View};
 use ha_core::state::Facts;
 use ha_core::state::outage_history::{Report, ServiceState};
@@ -43,6 +44,9 @@ pub(super) const fn scenario(planted: Planted) -> Option<(&'static str, SiteEven
             ("custom", SiteEvent::PatchNight)
         }
         Planted::PauseResetsJobs => ("custom", SiteEvent::Backup),
+        Planted::OverlooksHang | Planted::InventsHang => {
+            ("blueprint-tracker", SiteEvent::UnseenHang)
+        }
         Planted::NoFirstTurn => ("custom", SiteEvent::SwitchPause),
         Planted::IgnoresLateVotes => ("custom", SiteEvent::SlowDisks),
         Planted::AcceptsWithoutServer | Planted::JobDoesNotWait => ("custom", SiteEvent::StopOfAll),
@@ -77,6 +81,11 @@ pub fn on_event(universe: &Universe, me: usize, event: &mut Event) {
                 result: Err(LeaseRefusal::LaterTerm(1)),
                 report: Arc::default(),
             }
+        }
+        (Planted::OverlooksHang, Event::Exchange(seen)) => seen.outcome = Outcome::Bytes,
+        (Planted::InventsHang, Event::Exchange(seen)) => {
+            seen.outcome = Outcome::Unanswered(std::time::Duration::ZERO);
+            seen.replied_at = Instant::ZERO;
         }
         (Planted::ProbesCountAsChecks, Event::Checked { purpose, .. }) => {
             *purpose = CheckPurpose::Scheduled

@@ -98,6 +98,10 @@ impl Waits {
         }
     }
 
+    pub fn devices(&self) -> BTreeSet<usize> {
+        self.open.keys().map(|activity| activity.device).collect()
+    }
+
     pub fn is_awaited(&self, port: u16) -> bool {
         self.open.values().any(|wait| wait.port == port)
     }
@@ -118,7 +122,9 @@ impl Waits {
                 wait.allowance.promised,
                 Some((_, Cause::StalledApplication))
             );
-            if !(is_established && is_stalled && activity.habit.is_light_job()) {
+            // `hangs` has its own bound for the status.
+            let is_hung = matches!(wait.allowance.promised, Some((_, Cause::HungApplication)));
+            if !(is_hung || (is_established && is_stalled && activity.habit.is_light_job())) {
                 longest = longest.max(now() - wait.since);
             }
         }
@@ -289,6 +295,8 @@ fn cause_at(site: &Site, activity: Activity, target: Target) -> Option<Cause> {
             } else {
                 Some(Cause::ClosedPort)
             }
+        } else if machine.is_hung() {
+            Some(Cause::HungApplication)
         } else {
             machine.is_stalled().then_some(Cause::StalledApplication)
         }

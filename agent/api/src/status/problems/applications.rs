@@ -1,6 +1,7 @@
 //! The problems of an application that no server's state shows: it has stopped in a failover-only
 //! cluster, or one of its ports fails everywhere.
 
+use super::hangs::name_ports;
 use super::{Grouping, highest, listed, paragraph, words};
 use ha_core::base::id::Epoch;
 use ha_core::control::availability::port_of_subject;
@@ -49,7 +50,12 @@ impl<'a> Grouping<'a> {
         {
             let mut symptoms = self.take(VipUnreachable, "");
             symptoms.extend(self.take_paths(owner, Some(failure.at.port())));
-            let card = self.describe_closed_port(failure);
+            let mut card = self.describe_closed_port(failure);
+            card.failed_services = self.stopped_applications(&[owner]);
+            // The node's own check still passes, so only the probe knows the port.
+            if let Some(ports) = card.failed_services.get_mut(owner) {
+                *ports = BTreeSet::from([failure.at.port()]);
+            }
             self.report(NodeIneligible, owner, symptoms, card);
         }
         for (node, program) in failing {
@@ -80,11 +86,12 @@ impl<'a> Grouping<'a> {
     fn failing_owner(&mut self, owner: &str, program: &str) {
         let mut symptoms = self.take(VipDown, "");
         symptoms.extend(self.take_application(owner));
-        let card = words(
+        let mut card = words(
             format!("{program} on {owner} fails its health check."),
             format!("Devices are not served, because {owner} still owns the virtual IP."),
             format!("Check the application and its log on {owner}."),
         );
+        card.failed_services = self.stopped_applications(&[owner]);
         self.report(NodeIneligible, owner, symptoms, card);
     }
 
@@ -99,7 +106,7 @@ impl<'a> Grouping<'a> {
         let mut programs = BTreeSet::from_iter(failing.values().copied());
         let program = programs.pop_first().filter(|_| programs.is_empty());
         let nodes = listed(failing.keys());
-        let card = words(
+        let mut card = words(
             format!(
                 "{} on {nodes} fails its health check.",
                 program.unwrap_or(UNNAMED)
@@ -107,6 +114,7 @@ impl<'a> Grouping<'a> {
             "Devices are not served, and no other node can take over.",
             format!("Check that the application on {nodes} is running."),
         );
+        card.failed_services = self.stopped_applications(&Vec::from_iter(failing.keys().copied()));
         self.report(VipDown, "", symptoms, card);
     }
 
@@ -133,11 +141,12 @@ impl<'a> Grouping<'a> {
         } else {
             self.owner_serves()
         };
-        let card = words(
+        let mut card = words(
             format!("{program} on {node} fails its health check."),
             paragraph([clients, redundancy]),
             next_step,
         );
+        card.failed_services = self.stopped_applications(&[node]);
         self.report(NodeIneligible, node, symptoms, card);
     }
 
@@ -211,9 +220,8 @@ impl<'a> Grouping<'a> {
                 .filter_map(|s| port_of_subject(&s.id.subject))
                 .unzip();
             let services = listed(frontends.iter().map(|name| self.status.service_name(name)));
-            let noun = if numbers.len() == 1 { "port" } else { "ports" };
-            let ports = format!("{noun} {}", listed(numbers.iter().map(u16::to_string)));
-            let card = words(
+            let ports = name_ports(&numbers);
+            let mut card = words(
                 format!("No server answers on {ports} of {services}."),
                 format!("Devices that use {ports} are not served."),
                 format!(
@@ -222,6 +230,12 @@ impl<'a> Grouping<'a> {
                 ),
             );
             for server in self.servers_of(backend) {
+                if server.serves_clients() {
+                    // A server with a port of its own gets the connections of every listener there.
+                    let own = self.place(server).and_then(|place| place.server.port);
+                    let ports = numbers.iter().map(|port| own.unwrap_or(*port));
+                    self.note_failure(&mut card.failed_services, server, ports);
+                }
                 for port in &numbers {
                     symptoms.extend(self.take_paths(&server.node, Some(*port)));
                 }

@@ -3,6 +3,8 @@
 use super::applications::UNNAMED;
 use super::{Grouping, listed};
 use ha_core::base::id::ServerId;
+use ha_core::control::problem::FailedServices;
+use ha_core::model::check::{CheckKind, HealthReason};
 use ha_core::state::placement::{self, Placement};
 use ha_proto::control::ServerStatus;
 use std::collections::BTreeSet;
@@ -30,14 +32,55 @@ impl<'a> Grouping<'a> {
         placement::of(self.facts, ServerId(server.id))
     }
 
-    /// Returns the name of the failing program, and how it fails.
-    fn diagnose(&self, server: &ServerStatus) -> (String, Failure) {
-        let (id, backend) = (ServerId(server.id), self.backend_name(&server.backend));
+    fn failure_reason(&self, id: ServerId) -> Option<&'a HealthReason> {
         // The replicated health keeps only the first failure, so the latest result is preferred.
         let stored = self.facts.health.get(&id).filter(|h| !h.up);
         let checks = self.snapshot.checks.get(&id);
         let latest = checks.and_then(|checks| checks.failure.as_ref());
-        let Some(reason) = latest.or(stored.map(|h| &h.why)) else {
+        latest.or(stored.map(|h| &h.why))
+    }
+
+    /// Notes the failing `ports` of a server, if an agent could restart its service.
+    pub(super) fn note_failure(
+        &self,
+        failed: &mut FailedServices,
+        server: &ServerStatus,
+        ports: impl IntoIterator<Item = u16>,
+    ) {
+        if !server.node.is_empty() && !self.is_on_missing_node(server) {
+            failed.entry(server.node.clone()).or_default().extend(ports);
+        }
+    }
+
+    /// Where a restart may repair servers that fail their checks.
+    pub(super) fn stopped_services<'s>(
+        &self,
+        servers: impl Iterator<Item = &'s ServerStatus>,
+    ) -> FailedServices {
+        let mut failed = FailedServices::new();
+        for server in servers {
+            // Starting a second active instance could harm an application that has passive servers.
+            let Some(place) = self.place(server).filter(|p| p.backend.expected_up == 0) else {
+                continue;
+            };
+            let checks = self.snapshot.checks.get(&place.id);
+            // A restart does not open a firewall.
+            if checks.is_some_and(|checks| checks.is_blocked) {
+                continue;
+            }
+            let ports = self
+                .failure_reason(place.id)
+                .map(|reason| place.failed_ports(reason));
+            self.note_failure(&mut failed, server, ports.unwrap_or_default());
+        }
+        failed
+    }
+
+    /// Returns the name of the failing program, and how it fails.
+    fn diagnose(&self, server: &ServerStatus) -> (String, Failure) {
+        let (id, backend) = (ServerId(server.id), self.backend_name(&server.backend));
+        let checks = self.snapshot.checks.get(&id);
+        let Some(reason) = self.failure_reason(id) else {
             // A server that is still up has failed only the clients' connections.
             let failure = if self.usability(server).fails() {
                 Failure::Unanswered
@@ -69,20 +112,47 @@ impl<'a> Grouping<'a> {
         (name.to_owned(), failure)
     }
 
-    /// The program that fails a virtual IP's check with the result `detail`. A node does not report
-    /// which address's check fails, so the name is known only if one address has a check.
-    pub(super) fn local_program(&self, detail: &str) -> &'a str {
+    /// The virtual IP whose check fails with the result `detail`, and the failing parts. A node does not
+    /// report which address's check fails, so this is known only if one address has a check.
+    fn local_failure(&self, detail: &str) -> Option<(&'a str, Vec<&'a CheckKind>)> {
         let all = self.facts.config.virtual_ips.iter();
         let mut checks = all.filter_map(|v| Some((&v.name, v.floating.check.as_ref()?)));
         let (Some((vip, check)), None) = (checks.next(), checks.next()) else {
-            return UNNAMED;
+            return None;
         };
-        let parts = check.kind.leaves();
-        let failed = parts
-            .iter()
-            .find(|part| parts.len() == 1 || part.is_blamed_in(detail));
-        let name = failed.and_then(|part| self.status.local_port_name(vip, part.port()?));
+        let mut parts = check.kind.leaves();
+        if parts.len() > 1 {
+            parts.retain(|part| part.is_blamed_in(detail));
+        }
+        Some((vip, parts))
+    }
+
+    /// The program that fails a virtual IP's check with the result `detail`.
+    pub(super) fn local_program(&self, detail: &str) -> &'a str {
+        let failure = self.local_failure(detail);
+        let name = failure
+            .and_then(|(vip, parts)| self.status.local_port_name(vip, parts.first()?.port()?));
         name.unwrap_or(UNNAMED)
+    }
+
+    /// Like [`Self::stopped_services`], for the `nodes` of a failover-only cluster.
+    pub(super) fn stopped_applications(&self, nodes: &[&str]) -> FailedServices {
+        let mut failed = FailedServices::new();
+        let mut vips = self.facts.config.virtual_ips.iter();
+        if vips.any(|vip| vip.floating.expected_up > 0) {
+            return failed;
+        }
+        for (node, application) in self.status.applications() {
+            if nodes.contains(&node.name.as_str()) {
+                let (_, parts) = self.local_failure(&application.detail).unwrap_or_default();
+                let own = parts.iter().filter(|part| part.addr().is_none());
+                failed.insert(
+                    node.name.clone(),
+                    own.filter_map(|part| part.port()).collect(),
+                );
+            }
+        }
+        failed
     }
 
     /// Returns what is wrong with servers that fail their checks, and the next step.

@@ -5,7 +5,7 @@ use crate::status::{any_of, starts};
 use ha_core::base::time::Timestamp;
 use ha_core::control::conditions::ConditionKind::{
     AdapterFault, Advisory, BackendDown, BackupFailed, DirectFailed, DiskFault, NodeDown,
-    NodeIneligible, NodeOverdue, NodeStale, QuorumLost, RedundancyLost, ServerDown,
+    NodeIneligible, NodeOverdue, NodeStale, PacketLoss, QuorumLost, RedundancyLost, ServerDown,
 };
 use ha_core::control::problem::{Card, ProblemKind, Symptom};
 use ha_core::control::quorum_advice::slow_disk_advice;
@@ -150,6 +150,7 @@ impl Grouping<'_> {
                 NodeOverdue,
                 DiskFault,
                 AdapterFault,
+                PacketLoss,
                 BackupFailed,
             ];
             // The other faults of a node that still runs, or is off on purpose, are separate.
@@ -286,7 +287,10 @@ impl Grouping<'_> {
         }
         // The agent may have stopped alone, and a dead machine's checks take time to fail.
         let (up, out): (Vec<&ServerStatus>, Vec<&ServerStatus>) =
-            servers.into_iter().partition(|s| self.usability(s).works());
+            servers.into_iter().partition(|s| {
+                let usability = self.usability(s);
+                usability.works() || (usability == Usability::Hung && !s.avoid_hung)
+            });
         let clients = if !up.is_empty() {
             format!(
                 "Devices stay on {} only if its application still answers.",

@@ -155,6 +155,32 @@ impl Grouping<'_> {
         )
     }
 
+    /// `node` is empty if either of two nodes can be at fault.
+    fn packet_loss(&self, node: &str) -> Card {
+        const PARTS: &str = "the cable, network adapter, switch port and load";
+        if node.is_empty() {
+            return words(
+                "The connection between two nodes is unreliable.",
+                "Jobs may be slow or fail.",
+                format!("Check {PARTS} of both nodes."),
+            );
+        }
+        let title = format!("{node} has an unreliable network connection.");
+        if node == self.status.holder {
+            words(
+                title,
+                "It owns the virtual IP, so any job may be slow or fail.",
+                format!("Move the virtual IP to another node. Then check {PARTS} of {node}."),
+            )
+        } else {
+            words(
+                title,
+                "Any jobs on this node, and a failover, may be slow.",
+                format!("Check {PARTS} of {node}."),
+            )
+        }
+    }
+
     /// Most of these kinds have many causes, so the condition's own text stays visible.
     fn explain(&self, kind: ConditionKind, symptom: &Symptom) -> Card {
         let subject = &symptom.id.subject;
@@ -228,6 +254,7 @@ impl Grouping<'_> {
                 "It may be unable to take over if another node fails.",
                 format!("Check the network connection and the switch of {subject}."),
             ),
+            PacketLoss => self.packet_loss(subject),
             ProbeMissing => words(
                 format!("The outer load balancer does not check {subject}."),
                 "Clients probably cannot connect while this node owns the virtual IP.",

@@ -4,7 +4,7 @@ use super::checks::machine;
 use super::{Grouping, NAMES_MAX, highest, listed, paragraph, words};
 use ha_core::base::id::ServerId;
 use ha_core::control::conditions::ConditionKind::{BackendDown, ServerDown};
-use ha_core::control::problem::{Card, Symptom};
+use ha_core::control::problem::{Card, FailedServices, Symptom};
 use ha_core::model::{OnDown, Severity};
 use ha_core::routing::usability::Usability;
 use ha_core::state::server_status::{self, StateCause};
@@ -13,8 +13,8 @@ use ha_proto::control::ServerStatus;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Further machines or backends share one problem, which bounds the work for each status.
-const SEPARATE_MAX: usize = 20;
-const COMMON_CAUSE: &str = "Look for a common cause, such as the network.";
+pub(super) const SEPARATE_MAX: usize = 20;
+pub(super) const COMMON_CAUSE: &str = "Look for a common cause, such as the network.";
 
 /// Why a server needs attention, most urgent first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -51,6 +51,11 @@ impl<'a> Grouping<'a> {
         }
     }
 
+    fn failed_services(&self, servers: &[&ServerStatus]) -> FailedServices {
+        let servers = servers.iter().copied();
+        self.stopped_services(servers.filter(|s| self.cause(s) == Cause::Checks))
+    }
+
     pub(super) fn servers_of(&self, backend: &str) -> Vec<&'a ServerStatus> {
         self.by_backend.get(backend).cloned().unwrap_or_default()
     }
@@ -83,7 +88,7 @@ impl<'a> Grouping<'a> {
     }
 
     /// The servers that get the new clients of a backend, and are known to work.
-    fn usable(&self, backend: &str) -> Vec<&'a ServerStatus> {
+    pub(super) fn usable(&self, backend: &str) -> Vec<&'a ServerStatus> {
         let mut usable = self.servers_of(backend);
         usable.retain(|s| s.serves_clients());
         if usable.iter().any(|s| s.role == "active") {
@@ -96,7 +101,7 @@ impl<'a> Grouping<'a> {
         usable
     }
 
-    fn name_usable(&self, usable: &[&ServerStatus]) -> String {
+    pub(super) fn name_usable(&self, usable: &[&ServerStatus]) -> String {
         match usable.len() {
             2.. if usable[0].backup => "a backup server".to_owned(),
             many if many > NAMES_MAX => format!("{many} other servers"),
@@ -191,6 +196,7 @@ impl<'a> Grouping<'a> {
         let mut taken = Vec::new();
         for server in servers {
             taken.extend(self.take(ServerDown, &server.path()));
+            taken.extend(self.take_hangs(server));
             if !server.node.is_empty()
                 && matches!(self.cause(server), Cause::Checks | Cause::Recovering)
             {
@@ -216,7 +222,7 @@ impl<'a> Grouping<'a> {
                 (self.servers_of(backend), self.take(BackendDown, backend));
             let name = self.backend_name(backend);
             let mut answers = servers.iter().map(|s| self.usability(s));
-            let card = if answers.any(|answer| answer == Usability::DirectFault) {
+            let mut card = if answers.any(|answer| answer == Usability::DirectFault) {
                 Card {
                     cause: symptoms[0].text.clone(),
                     ..words(
@@ -234,6 +240,7 @@ impl<'a> Grouping<'a> {
                 )
             };
             symptoms.extend(self.take_servers(&servers));
+            card.failed_services = self.failed_services(&servers);
             self.report(BackendDown, backend, symptoms, card);
         }
         if !more.is_empty() {
@@ -339,12 +346,11 @@ impl<'a> Grouping<'a> {
                 _ => self.effect_of_losing(&servers),
             };
             let subject = origins.first().unwrap_or(&servers[0]).path();
-            self.report(
-                ServerDown,
-                &subject,
-                symptoms,
-                words(what, effect, next_step),
-            );
+            let card = Card {
+                failed_services: self.failed_services(&origins),
+                ..words(what, effect, next_step)
+            };
+            self.report(ServerDown, &subject, symptoms, card);
         }
         let rest = self.take_all(ServerDown);
         if !rest.is_empty() {

@@ -7,8 +7,9 @@ use crate::control::failover_report::ClockReading;
 use crate::control::vip_probe::VipVerdict;
 use crate::model::Severity;
 use crate::state::events::rating::open_conditions;
-use crate::state::placement::Placement;
+use crate::state::placement::{self, Placement};
 use std::cell::LazyCell;
+use std::collections::BTreeMap;
 
 impl Situation<'_> {
     pub(super) fn backends_and_ports(&self) -> Vec<Condition> {
@@ -61,6 +62,39 @@ impl Situation<'_> {
                 }
                 // A fault of the VIP is one condition for all its services.
                 _ => {}
+            }
+        }
+        found.extend(self.hung_servers());
+        found
+    }
+
+    fn hung_servers(&self) -> Vec<Condition> {
+        let outages = LazyCell::new(|| {
+            let frontends = self.routes.frontends.iter();
+            BTreeMap::from_iter(frontends.flat_map(|f| self.serving.hung_ports(self.routes, f)))
+        });
+        let mut found = Vec::new();
+        for (&id, hang) in &self.overlay.findings.hangs {
+            let Some(place) = placement::of(self.facts, id) else {
+                continue;
+            };
+            let name = place.name();
+            for (&port, mark) in self.serving.marks(id) {
+                let (severity, effect) = if outages.contains_key(&(id, port)) {
+                    (Severity::Critical, "no other server answers")
+                } else if hang.avoided_since.is_some() {
+                    (Severity::Warning, "new connections go to other servers")
+                } else {
+                    (Severity::Warning, "its clients stay on it")
+                };
+                let text = format!(
+                    "server {name} accepts connections on port {port} but answers no request, and {effect}: restart its application"
+                );
+                let subject = subject_of_port(&name, port);
+                found.push(Condition {
+                    began: Some(self.now().wall_at(mark.start)),
+                    ..Condition::new(ConditionKind::ServerHung, &subject, severity, text)
+                });
             }
         }
         found

@@ -2,7 +2,9 @@
 
 mod alerts;
 mod direct;
+mod hang_alerts;
 mod owner_probe;
+mod packet_loss;
 mod survivors;
 
 use super::*;
@@ -29,6 +31,7 @@ struct Site {
     confirmation: Confirmation,
     survivor: Option<NodeId>,
     probe: VipVerdict,
+    links: LinkLosses,
     unreachable: BTreeSet<NodeId>,
     reports: BTreeMap<NodeId, NodeReport>,
     tracker: Tracker,
@@ -68,6 +71,7 @@ impl Site {
             confirmation: Confirmation::Confirmed,
             survivor: None,
             probe: VipVerdict::Reachable,
+            links: LinkLosses::default(),
             unreachable: BTreeSet::new(),
             reports: (1..=3).map(|i| (node(i), eligible.clone())).collect(),
             tracker: Tracker::new("node-1", FAILOVER_TIMEOUT, at_ms(0)),
@@ -129,6 +133,7 @@ impl Site {
             awaited_to_stop: &Vec::from_iter(self.unreachable.iter().copied()),
             confirmation: self.confirmation,
             probe: &self.probe,
+            links: &self.links,
             unreachable: &self.unreachable,
             reports: &self.reports,
             tolerance: Some(&tolerance),

@@ -230,7 +230,7 @@ impl Tracker {
             QuorumLost | VipDown => self.fails_over_in(),
             NodeDown | NodeIneligible | RedundancyLost | DirectFailed | ServerDown => RESTART,
             BackendDown | PortDown | HookFailed | NodeStale | DiskFault | AdapterFault
-            | BackupFailed | NodeOverdue => CONFIRMED,
+            | BackupFailed | NodeOverdue | PacketLoss | ServerHung => CONFIRMED,
             SegmentFault | ProbeMissing | StopPending | LeftOut => RESTART,
             ChannelFailed => RECEIVER_RESTART,
             ExtraActive => SWITCHOVER,
@@ -305,7 +305,10 @@ impl Tracker {
                         seen.condition.began.is_some()
                             || now >= seen.since + self.vip_down_delay(facts)
                     }
-                    ConditionKind::PortDown | ConditionKind::ExtraActive => {
+                    ConditionKind::PortDown
+                    | ConditionKind::ExtraActive
+                    | ConditionKind::PacketLoss
+                    | ConditionKind::ServerHung => {
                         facts.active_version >= first_version(key.0.word())
                     }
                     // An older leader would never end these.
@@ -371,6 +374,8 @@ impl Tracker {
                     _ => false,
                 })
             }
+            // Without a VIP owner, nobody sees the requests.
+            ConditionKind::ServerHung => !is_seen(ConditionKind::VipDown, ""),
             ConditionKind::Connectivity | ConditionKind::Consistency => false,
             ConditionKind::DirectFailed => {
                 !is_seen(ConditionKind::ServerDown, subject)
@@ -444,12 +449,33 @@ fn is_port_configured(facts: &Facts, subject: &str) -> bool {
     })
 }
 
+/// A mark also lapses without a reply, so this must not claim that the server works.
+fn hang_end_text(facts: &Facts, subject: &str) -> String {
+    let Some((server, port)) = port_of_subject(subject) else {
+        return format!("server {subject} no longer counts as hung");
+    };
+    let Some(id) = server_named(facts, server) else {
+        return format!("server {server} is no longer configured");
+    };
+    if facts.in_maintenance(id) {
+        format!("server {server} is in maintenance")
+    } else if facts.health.get(&id).is_some_and(|h| !h.up && !h.warms) {
+        format!("server {server} now counts as DOWN instead of hung")
+    } else {
+        format!("server {server} no longer counts as hung on port {port}")
+    }
+}
+
 fn end_text(facts: &Facts, (kind, subject): &Key) -> String {
     use ConditionKind::*;
     let config = &facts.config;
     match kind {
+        // This also ends when a third node shows which of the two is at fault.
+        PacketLoss if subject.is_empty() => {
+            "the warning about packet loss between two nodes has ended".to_owned()
+        }
         NodeDown | NodeIneligible | NodeStale | DiskFault | AdapterFault | BackupFailed
-        | SegmentFault | ProbeMissing | NodeOverdue
+        | SegmentFault | ProbeMissing | NodeOverdue | PacketLoss
             if facts.member_named(subject).is_none() =>
         {
             format!("{subject} is no longer a member")
@@ -490,12 +516,14 @@ fn end_text(facts: &Facts, (kind, subject): &Key) -> String {
             format!("server {subject} is in maintenance")
         }
         ServerDown => format!("server {subject} no longer counts as DOWN"),
+        ServerHung => hang_end_text(facts, subject),
         SegmentFault => format!("{subject} no longer reports a fault of its network segment"),
         StopPending => format!(
             "`on_quorum_loss = {:?}` is in effect",
             config.on_quorum_loss.word()
         ),
         ProbeMissing => format!("{subject} no longer waits for polls of its owner probe"),
+        PacketLoss => format!("{subject} no longer has heavy packet loss"),
         NodeStale => format!("{subject} has current data again"),
         AdapterFault => format!("{subject} no longer has a network adapter fault"),
         DiskFault => format!("the disk of {subject} no longer has a problem"),

@@ -18,6 +18,7 @@ use crate::model::TimersReport;
 use crate::model::check::{CheckResult, HealthReason};
 use crate::routing::connects::Connect;
 use crate::routing::refusal::ClosedPorts;
+use crate::routing::replies::Exchange;
 use crate::state::Facts;
 use crate::state::trust::Credentials;
 use serde::Serialize;
@@ -308,6 +309,8 @@ pub enum Event {
     ConnectWorked(ServerId),
     /// A sample of the connects to one port. Unlike the two above, it affects no verdict.
     ClientConnect(Connect),
+    /// A server has answered a client, or has failed to.
+    Exchange(Exchange),
     /// Since when a check of the virtual IPs has failed on this node, if it does. This is no verdict.
     VipCheckFailing(Option<Instant>),
     /// A session received a packet from a server whose probes fail.
@@ -352,6 +355,7 @@ impl Event {
             Event::ConnectFailed(_) => "connect failed",
             Event::ConnectWorked(_) => "connect worked",
             Event::ClientConnect(_) => "client connect",
+            Event::Exchange(_) => "exchange",
             Event::VipCheckFailing(_) => "VIP check failing",
             Event::ServerHeard { .. } => "server heard",
             Event::DeadServers(_) => "dead servers",

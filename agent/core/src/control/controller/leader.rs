@@ -283,12 +283,17 @@ impl Controller {
     /// Notes what even a refusal or the reply to a ping shows about a peer.
     pub(super) fn on_peer_reply(
         &mut self,
+        now: Instant,
         from: NodeId,
         lease: Lease,
         refusal: Option<LeaseRefusal>,
         report: &NodeReport,
     ) {
         self.term.links.on_reply(from, lease.sent);
+        if let Some(meter) = self.term.links.meter(from) {
+            let has_restarted = refusal == Some(LeaseRefusal::JustStarted);
+            meter.on_reply(now, lease.sent, report.stalls.count, has_restarted);
+        }
         match refusal {
             Some(refusal) => self.term.refusals.insert(from, (refusal, lease.sent)),
             None => self.term.refusals.remove(&from),

@@ -13,6 +13,7 @@ use crate::base::id::{NodeId, ServerId};
 use crate::base::time::Instant;
 use crate::control::availability::Serving;
 use crate::control::carry_over::ResetCause;
+use crate::control::packet_loss::LinkLosses;
 use crate::control::survivor::{PathFaults, SegmentFault};
 use crate::control::vip_check::{ObstacleKind, VipCheckState};
 use crate::control::vip_probe::{ProbeContext, VipVerdict};
@@ -335,6 +336,11 @@ impl Controller {
     /// The other node that serves as a survivor, if this node hears one.
     pub fn heard_survivor(&self, now: Instant) -> Option<NodeId> {
         self.survival.heard_survivor(now)
+    }
+
+    /// On the leader, how many of each peer's replies are late.
+    pub fn link_losses(&self) -> LinkLosses {
+        self.term.links.losses()
     }
 
     /// What this standby's tests of the network have found.

@@ -536,3 +536,18 @@ fn a_leader_that_every_quorum_needs_does_not_pause() {
     }));
     assert!(!rounds(&mut node, 100, |_| false).contains(&PAUSE));
 }
+
+#[test]
+fn packet_loss_of_the_owner_is_found_and_moves_nothing() {
+    let mut node = Node::holding_under(Timing::Wan.failover_timeout());
+    for round in 0..150 {
+        let lease = sent(&node.wait(320)).expect("a lease is due");
+        node.answer(1, lease);
+        if round % 3 == 2 {
+            node.wait(205);
+        }
+        node.answer_all(&[2, 3], lease);
+        assert!(node.c.holding().is_some());
+    }
+    assert!(node.c.link_losses().blames(n(1), n(1)));
+}

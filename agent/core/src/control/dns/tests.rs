@@ -1,5 +1,7 @@
 //! Tests of names that change, stop resolving or resolve to unusable addresses.
 
+mod trials;
+
 use super::*;
 use crate::state::command::Command;
 use crate::state::{ClusterState, placement};

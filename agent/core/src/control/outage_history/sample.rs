@@ -64,6 +64,8 @@ pub(super) struct ServiceSample {
     pub fails_since: Option<Instant>,
     /// The last such outage that has ended. It may be empty.
     pub last_gap: Option<Range<Instant>>,
+    /// The present hang of all servers, up to its last failed request.
+    pub hang: Option<Range<Instant>>,
 }
 
 impl Sample {
@@ -124,6 +126,7 @@ impl Sample {
                     state,
                     fails_since: None,
                     last_gap: None,
+                    hang: None,
                 };
                 Some(self.with_route(seen, &[vip.address]))
             });
@@ -183,6 +186,10 @@ impl Sample {
                 .unwrap_or_else(|| recorded(&availability)),
             fails_since: fails_since.map(|since| since.max(earliest)),
             last_gap: last_gap.map(|gap| gap.start.max(earliest)..gap.end),
+            hang: match availability {
+                Availability::Hung(outage) => Some(outage.start.max(earliest)..outage.end),
+                _ => None,
+            },
         }
     }
 
@@ -202,7 +209,8 @@ const fn recorded(availability: &Availability) -> ServiceState {
         Availability::NoServer(_) | Availability::PortsDown(_) => ServiceState::NoServer,
         Availability::VipDown => ServiceState::VipDown,
         Availability::VipUnreachable => ServiceState::VipUnreachable,
-        Availability::Available => ServiceState::Available,
+        // The history cannot withdraw an outage, so a hang enters it with each failed request.
+        Availability::Hung(_) | Availability::Available => ServiceState::Available,
     }
 }
 

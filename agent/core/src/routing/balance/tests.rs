@@ -44,6 +44,7 @@ pub(in crate::routing) fn server(id: u32, weight: u16) -> ServerView {
         has_direct_fault: false,
         liveness: Liveness::Heard,
         overdue_ports: [].into(),
+        hang: None,
         dead: false,
         restarting: false,
         cut: None,

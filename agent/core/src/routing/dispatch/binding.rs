@@ -6,6 +6,7 @@ use crate::model::Protocol;
 use crate::routing::close::CloseReason;
 use crate::routing::view::{BackendView, ClientKind, ServerView, View};
 use crate::state::stick::{StickEntry, StickKey};
+use std::net::IpAddr;
 
 /// Limit on binding attempts, when the binding that another session made names an unusable server.
 const BIND_ROUNDS: u8 = 2;
@@ -129,7 +130,7 @@ impl Dispatch {
             .backends
             .iter()
             .find(|b| b.name == backend.name)?;
-        self.route = Some(Route::of(frontend, backend.clone()));
+        self.route = Some(Route::of(frontend, backend.clone(), self.local.port()));
         Some(there)
     }
 
@@ -159,16 +160,24 @@ impl Dispatch {
     }
 
     fn proposal(&self, i: usize, now: Timestamp) -> Option<(StickKey, StickEntry)> {
-        let backend = self.backend()?;
-        let expire = backend.persistence.as_ref()?.expire;
-        let server = backend.servers.get(backend.bound_as(i))?;
-        let entry = StickEntry {
-            server: server.id,
-            host: server.address?,
-            bound_at: now,
-            used_at: now,
-            expire,
-        };
-        Some((backend.stick_key(self.client)?, entry))
+        proposal(self.backend()?, i, self.client, now)
     }
+}
+
+pub(super) fn proposal(
+    backend: &BackendView,
+    i: usize,
+    client: IpAddr,
+    now: Timestamp,
+) -> Option<(StickKey, StickEntry)> {
+    let expire = backend.persistence.as_ref()?.expire;
+    let server = backend.servers.get(backend.bound_as(i))?;
+    let entry = StickEntry {
+        server: server.id,
+        host: server.address?,
+        bound_at: now,
+        used_at: now,
+        expire,
+    };
+    Some((backend.stick_key(client)?, entry))
 }

@@ -132,7 +132,8 @@ impl Dispatch {
                 || self.has_other_members(&backend.name, ctx.view));
         let no_port = how == StepResult::NoPortLeft;
         let by_udp = self.protocol == Protocol::Udp;
-        if !by_udp && self.has_left(Some(id), ctx) {
+        // A trial must not use up the client's retries.
+        if self.trial.is_some() || (!by_udp && self.has_left(Some(id), ctx)) {
             return self.choose(ctx);
         }
         let found = ctx.view.routes.server(id);

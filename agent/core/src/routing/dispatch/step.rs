@@ -124,6 +124,11 @@ pub struct Forward {
     pub send_proxy: SendProxy,
     /// In HTTP mode, close the server connection after each response.
     pub server_close: bool,
+    /// The server's port, if its [replies](crate::routing::replies) are watched.
+    pub watched_port: Option<u16>,
+    /// The session tries a hung server. After a reply, bind the client by
+    /// [`binding_after_trial`](super::binding_after_trial).
+    pub is_trial: bool,
 }
 
 impl Forward {
@@ -145,6 +150,8 @@ impl Forward {
             binding,
             send_proxy: SendProxy::Off,
             server_close: false,
+            watched_port: None,
+            is_trial: false,
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Tests of dispatch as scripts, with each result on the left and the next step on the right.
 
 mod groups;
+mod hung;
 mod no_server;
 mod stopped;
 

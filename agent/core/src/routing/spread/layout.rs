@@ -39,7 +39,8 @@ impl<'a> Balancer<'a> {
             let is_held_back = group_of(now).is_some_and(|g| g.members[member].held_back);
             let open = BTreeSet::from_iter(open_to_new_clients(backend));
             for (i, (s, now)) in backend.servers.iter().zip(&backend_now.servers).enumerate() {
-                let readiness = if !s.accepts(ClientKind::New) {
+                let is_avoided = now.avoided_since().is_some();
+                let readiness = if is_avoided || !s.accepts(ClientKind::New) {
                     Readiness::Out
                 } else if !now.up
                     || now.liveness != Liveness::Heard
@@ -55,7 +56,7 @@ impl<'a> Balancer<'a> {
                     id: s.id,
                     readiness,
                     is_backup: s.backup,
-                    gets_new_clients: open.contains(&i),
+                    gets_new_clients: open.contains(&i) && !is_avoided,
                 };
                 by_id.insert(s.id, server);
                 if let Some(host) = s.address {

@@ -35,6 +35,9 @@ pub enum ConditionKind {
     DirectFailed,
     /// A server is DOWN, or has failed for 10 s. Only DOWN sends an alert.
     ServerDown,
+    /// A server accepts connections on a port, but leaves its clients' requests unanswered. It is
+    /// critical if no server of a service answers on that port. The subject is `BACKEND/SERVER:PORT`.
+    ServerHung,
     /// Notice: a rolling restart, drill or hook holds the maintenance lock.
     MaintenanceLock,
     /// A node is fenced, or has lost data that it acknowledged.
@@ -49,6 +52,8 @@ pub enum ConditionKind {
     /// no gateway or no beacons on the VIPs' segment, finds another machine answering for a VIP, or
     /// detects ARP suppression.
     SegmentFault,
+    /// A node loses many packets, or is overloaded. The subject is empty if it can be either of two.
+    PacketLoss,
     /// Some member may not know yet that `on_quorum_loss` was changed to `"stop"`.
     StopPending,
     /// Packet mode drops frames with wrong checksums or an unknown VLAN tag, or Windows keeps no
@@ -76,7 +81,7 @@ pub enum ConditionKind {
 
 impl ConditionKind {
     /// The kinds whose beginning and end the [`Tracker`](crate::control::conditions::Tracker) announces.
-    pub const TRACKED: [ConditionKind; 21] = [
+    pub const TRACKED: [ConditionKind; 23] = [
         Self::QuorumLost,
         Self::VipDown,
         Self::VipUnreachable,
@@ -98,6 +103,8 @@ impl ConditionKind {
         Self::ExtraActive,
         Self::ProbeMissing,
         Self::NodeOverdue,
+        Self::ServerHung,
+        Self::PacketLoss,
     ];
 
     pub const fn is_cross_check(self) -> bool {
@@ -122,12 +129,14 @@ impl ConditionKind {
             Self::HookFailed => ("hook-failed", "hook-recovered"),
             Self::DirectFailed => ("direct-failed", "direct-recovered"),
             Self::ServerDown => ("server-down", "server-up"),
+            Self::ServerHung => ("server-hung", "server-answers"),
             Self::MaintenanceLock => ("maintenance-lock", "maintenance-unlock"),
             Self::NodeStale => ("node-stale", "node-repaired"),
             Self::DiskFault => ("disk-fault", "disk-recovered"),
             Self::BackupFailed => ("backup-failed", "backup-recovered"),
             Self::ChannelFailed => ("notify-failed", "notify-recovered"),
             Self::SegmentFault => ("segment-fault", "segment-recovered"),
+            Self::PacketLoss => ("packet-loss", "packet-loss-ended"),
             Self::StopPending => ("stop-pending", "stop-settled"),
             Self::AdapterFault => ("adapter-fault", "adapter-recovered"),
             Self::PortDown => ("port-down", "port-up"),

@@ -113,6 +113,10 @@ pub const EVENT_NAMES: &[(&str, &str)] = &[
     ),
     ("node-returned", "that problem has ended"),
     ("left-out", "a node has been out of service for a day"),
+    ("server-hung", "a server leaves requests unanswered"),
+    ("server-answers", "that server no longer counts as hung"),
+    ("packet-loss", "a node loses many packets"),
+    ("packet-loss-ended", "that problem has ended"),
 ];
 
 /// The first record version whose agents match anything with this event name.

@@ -140,7 +140,9 @@ impl<'a> Rated<'a> {
                     }
                     "health" => matches!(
                         change.kind,
-                        ConditionKind::BackendDown | ConditionKind::ServerDown
+                        ConditionKind::BackendDown
+                            | ConditionKind::ServerDown
+                            | ConditionKind::ServerHung
                     ),
                     name => name == change.kind.word(),
                 };

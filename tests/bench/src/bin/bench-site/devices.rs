@@ -1,7 +1,8 @@
 //! The devices of a site and what an event costs them. Each server has one device of each kind in use.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, SocketAddr};
+use std::io::Write as _;
+use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::thread::{sleep, spawn};
 use std::time::{Duration, Instant};
@@ -21,6 +22,7 @@ const PAGE: usize = 1000;
 /// A short job takes 3 s, so it ends before the deadline of a drain.
 const SHORT_JOB_PAGES: usize = 12;
 const PATIENCE: Duration = Duration::from_secs(15);
+const REQUEST_PATIENCE: Duration = Duration::from_secs(5);
 const SHORT_PATIENCE: Duration = Duration::from_secs(3);
 /// Outlasts the checks, so that only a reset ends a wait sooner.
 const LONG_PATIENCE: Duration = Duration::from_secs(45);
@@ -45,12 +47,16 @@ pub enum Kind {
     Printing,
     /// Sends one short job after another, each on a new connection.
     ShortJobs,
+    /// Sends a request on each new connection, without waiting for the server's greeting.
+    Requesting,
     /// Connects only before and after the event.
     Idle,
 }
 
 pub const ROUTINE: &[Kind] = &[Kind::Polling, Kind::Busy, Kind::Idle];
 pub const WITH_SHORT_JOBS: &[Kind] = &[Kind::Polling, Kind::ShortJobs, Kind::Idle];
+/// One device alone cannot show that a server hangs.
+pub const SIGNING_IN: &[Kind] = &[Kind::Requesting, Kind::Requesting, Kind::Printing];
 /// A busy device is left out: its polls move it, which hides the waits of its other connections.
 pub const EVERY_KIND: &[Kind] = &[
     Kind::Polling,
@@ -98,9 +104,20 @@ impl Route {
     }
 
     fn open_with(&self, port: u16, patience: Duration) -> Result<Session, String> {
+        let stream = self.connect(port).ok_or("cannot connect")?;
+        Session::over(stream, patience).map_err(|error| error.to_string())
+    }
+
+    fn request(&self) -> Option<Session> {
+        let mut stream = self.connect(PORT)?;
+        stream.set_write_timeout(Some(REQUEST_PATIENCE)).ok()?;
+        stream.write_all(b"card\n").ok()?;
+        Session::over(stream, REQUEST_PATIENCE).ok()
+    }
+
+    fn connect(&self, port: u16) -> Option<TcpStream> {
         let connect = || connect_from(self.source, SocketAddr::new(self.vip, port));
-        let stream = sys::in_netns(&self.namespace, connect).ok().flatten();
-        Session::over(stream.ok_or("cannot connect")?, patience).map_err(|error| error.to_string())
+        sys::in_netns(&self.namespace, connect).ok().flatten()
     }
 }
 
@@ -121,6 +138,7 @@ impl Device {
             Kind::Holding => &[stay_connected],
             Kind::Printing => &[print],
             Kind::ShortJobs => &[print_short_jobs],
+            Kind::Requesting => &[send_requests],
             Kind::Idle => &[],
         };
         for &activity in activities {
@@ -178,6 +196,15 @@ fn poll(device: Weak<Device>, interval: Duration) {
 fn connect(device: Weak<Device>, patience: Duration) {
     while let Some(device) = device.upgrade() {
         if let Ok(session) = device.route.open_with(PORT, patience) {
+            device.note_reply(&session);
+        }
+        sleep(INTERVAL);
+    }
+}
+
+fn send_requests(device: Weak<Device>) {
+    while let Some(device) = device.upgrade() {
+        if let Some(session) = device.route.request() {
             device.note_reply(&session);
         }
         sleep(INTERVAL);

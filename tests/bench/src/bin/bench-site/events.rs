@@ -10,7 +10,7 @@ use ha_tests::process::Process;
 use ha_tests::{disk, servers};
 
 use crate::balancers::Balancer;
-use crate::devices::{Devices, EVERY_KIND, Impact, ROUTINE, WITH_SHORT_JOBS};
+use crate::devices::{Devices, EVERY_KIND, Impact, ROUTINE, SIGNING_IN, WITH_SHORT_JOBS};
 use crate::faults::{self, Disk};
 
 const NODES: [u8; 3] = [1, 2, 3];
@@ -29,6 +29,7 @@ const PAIR: &str = "pair-";
 pub const KINDS: &str = "kinds-";
 
 // These events need their own setup.
+const HANG: &str = "application-hang";
 const PATCH_DAY: &str = "patch-day";
 const PATCH_NIGHT: &str = "patch-night";
 const FULL_DISK: &str = "full-disk";
@@ -42,7 +43,7 @@ const PAIR_GATEWAY: &str = "pair-gateway-reboot";
 /// Returns after the last fault or repair.
 pub type Event = fn(&mut Site);
 
-pub const EVENTS: [(&str, Event); 37] = [
+pub const EVENTS: [(&str, Event); 38] = [
     ("backup", |site| {
         for node in NODES.into_iter().filter(|&node| node != site.owner) {
             site.freeze(node, FREEZE);
@@ -59,6 +60,9 @@ pub const EVENTS: [(&str, Event); 37] = [
     }),
     ("service-restart", |site| {
         site.restart_services(site.standby(), &[PORT], Duration::from_millis(1500));
+    }),
+    (HANG, |site| {
+        site.hang(site.standby(), Duration::from_secs(50))
     }),
     ("standby-patch", |site| site.patch(site.standby())),
     ("owner-patch", |site| site.patch(site.owner)),
@@ -259,6 +263,8 @@ pub fn measure(balancer: Box<dyn Balancer>, name: &str, event: Event, timeout: D
     let vip = site.balancer.address().ip();
     let kinds = if name.starts_with(KINDS) {
         EVERY_KIND
+    } else if name == HANG {
+        SIGNING_IN
     } else if matches!(name, PATCH_DAY | PATCH_NIGHT) {
         WITH_SHORT_JOBS
     } else {
@@ -305,6 +311,14 @@ impl Site {
         }
         sleep(outage);
         self.start_services(node, ports);
+    }
+
+    /// Stops the service that the devices sign in to. Its port stays open, so its check passes.
+    fn hang(&self, node: u8, length: Duration) {
+        let service = &self.services[&(node, PORT)];
+        service.signal(libc::SIGSTOP);
+        sleep(length);
+        service.signal(libc::SIGCONT);
     }
 
     /// Restarts the checked service that no device uses, which costs no downtime.

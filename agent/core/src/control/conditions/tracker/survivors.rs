@@ -71,9 +71,12 @@ impl Tracker {
         let mut changes = Vec::new();
         for (key, seen) in &self.seen {
             let is_due = match (key.0, seen.condition.severity) {
-                (ConditionKind::BackendDown | ConditionKind::PortDown, Severity::Critical) => {
-                    self.viewpoint.0 == Viewpoint::Survivor
-                }
+                (
+                    ConditionKind::BackendDown
+                    | ConditionKind::PortDown
+                    | ConditionKind::ServerHung,
+                    Severity::Critical,
+                ) => self.viewpoint.0 == Viewpoint::Survivor,
                 (ConditionKind::VipDown, Severity::Warning) => {
                     now >= seen.since + CUT_OFF_PAGES_AFTER
                 }

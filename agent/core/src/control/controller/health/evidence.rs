@@ -11,11 +11,13 @@
 //! ---|---
 //! `machines` | probes the servers of unreachable nodes, and measures their silence
 //! `failures` | dates the failure of a check or a port
+//! `hangs` | marks a port that answers no request
 //! `review` | probes failed ports until they open, and follows the VIP and the routes
 //! `findings` | applies the thresholds
 
 mod failures;
 mod findings;
+mod hangs;
 mod machines;
 mod parts;
 mod review;
@@ -28,6 +30,7 @@ use crate::control::controller::context::Context;
 use crate::control::controller::{CheckPurpose, Event};
 use crate::state::{Facts, placement};
 use failures::Failure;
+use hangs::{ReplyHistory, Unanswered};
 use machines::{ProbeResult, Silence};
 use parts::Part;
 use std::collections::{BTreeMap, BTreeSet};
@@ -47,6 +50,8 @@ pub(in crate::control::controller) struct Evidence {
     closed: BTreeMap<(ServerId, u16), Instant>,
     /// For each backend, the ports that have worked on any of its servers.
     proven: BTreeMap<String, BTreeSet<u16>>,
+    /// For each backend, how its ports usually reply.
+    reply_histories: BTreeMap<String, BTreeMap<u16, ReplyHistory>>,
     /// The VIP owner's verdict. A former owner needs it, because it does not probe these servers.
     reported_dead: BTreeSet<ServerId>,
     reported_at: Instant,
@@ -54,6 +59,7 @@ pub(in crate::control::controller) struct Evidence {
     /// Since when this node has answered for the VIP. Any other node may be cut off itself, so it
     /// keeps no failure.
     owner_since: Option<Instant>,
+    vip_lost_at: Option<Instant>,
     /// When this node last knew of a previous owner.
     previous_owner_until: Instant,
     /// Earlier probes make no server silent.
@@ -75,6 +81,7 @@ struct ServerEvidence {
     /// The first failed connect since `worked_at`, to any port. Alone it proves nothing.
     first_failed_at: Option<Instant>,
     failures: BTreeMap<Part, Failure>,
+    unanswered: Unanswered,
     /// Its latest scheduled check under this owner has failed.
     has_failed_check: bool,
     /// Its check was edited, and may be mistaken until then.
@@ -106,6 +113,7 @@ impl Evidence {
             }
             Event::VipCheckFailing(since) => self.vip_check_fails_since = *since,
             Event::ClientConnect(connect) => self.on_connect(&cx.facts, connect),
+            Event::Exchange(seen) => self.on_exchange(cx, health, seen),
             Event::Checked {
                 server,
                 purpose,

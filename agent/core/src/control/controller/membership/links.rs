@@ -2,6 +2,7 @@
 
 use crate::base::id::NodeId;
 use crate::base::time::Instant;
+use crate::control::packet_loss::{LinkLosses, LossMeter};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
@@ -24,6 +25,7 @@ struct Link {
     needed: u8,
     /// When the first answered message after the last lost one was sent.
     resumed_at: Option<Instant>,
+    meter: LossMeter,
 }
 
 impl Links {
@@ -36,6 +38,7 @@ impl Links {
                 link.unanswered.pop_front();
             }
             link.unanswered.push_back(sent);
+            link.meter.on_sent(sent);
         }
     }
 
@@ -54,6 +57,15 @@ impl Links {
             link.resumed_at = Some(sent);
         }
         link.needed = link.needed.saturating_sub(1);
+    }
+
+    pub fn meter(&mut self, peer: NodeId) -> Option<&mut LossMeter> {
+        Some(&mut self.0.get_mut(&peer)?.meter)
+    }
+
+    pub fn losses(&self) -> LinkLosses {
+        let loss = |(peer, link): (&NodeId, &Link)| Some((*peer, link.meter.loss()?));
+        LinkLosses(self.0.iter().filter_map(loss).collect())
     }
 
     pub fn resumed_at(&self, peer: NodeId) -> Option<Instant> {

@@ -1,5 +1,7 @@
 //! Tests of when a service counts as unavailable without a verdict.
 
+mod hangs;
+
 use super::*;
 use crate::control::availability::Availability;
 use crate::model::check::{CheckClose, CheckKind, CheckResult, CheckStatus};

@@ -209,8 +209,12 @@ impl Evidence {
         let known = self.serving.servers.get(&place.id);
         let mut record = known.cloned().unwrap_or(ServerRecord::new(self.now));
         record.ports.clear();
+        let server = self.servers.entry(place.id).or_default();
+        if self.owner_since.is_some() {
+            record.marks.clone_from(&server.unanswered.marks);
+        }
         let mut failing_since = None;
-        for (&part, failure) in &self.servers.entry(place.id).or_default().failures {
+        for (&part, failure) in &server.failures {
             if let Part::Port(port) = part {
                 record.ports.insert(port, failure.since);
             }

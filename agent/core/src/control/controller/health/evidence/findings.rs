@@ -9,7 +9,7 @@ use crate::control::controller::context::Context;
 use crate::model::OnDown;
 use crate::routing::dispatch::TURN_AROUND;
 use crate::routing::jobs::SILENCE_MAX;
-use crate::state::overlay::{Findings, Liveness};
+use crate::state::overlay::{Findings, Hang, Liveness};
 use crate::state::{Facts, placement};
 use std::collections::BTreeSet;
 
@@ -19,6 +19,15 @@ impl Evidence {
         if cx.runs_checks() {
             self.judge_machines(cx, &mut found);
             self.judge_ports(cx, &mut found);
+        }
+        for (&id, server) in &self.servers {
+            if self.owner_since.is_some() && !server.unanswered.marks.is_empty() {
+                let hang = Hang {
+                    ports: server.unanswered.marks.keys().copied().collect(),
+                    avoided_since: server.unanswered.avoided_since,
+                };
+                found.hangs.insert(id, hang);
+            }
         }
         for &node in cx.facts.members.keys().filter(|n| cx.is_shutting_down(**n)) {
             let servers = placement::all(&cx.facts).filter(|place| cx.facts.hosts(node, place));

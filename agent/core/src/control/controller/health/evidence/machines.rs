@@ -160,6 +160,10 @@ impl Evidence {
             has_passed: result.passed(),
             failures_left,
         });
+        if failures_left == 0 {
+            // A machine may have acknowledged a request just before it froze.
+            self.server(place.id).unanswered.counts_from = self.now;
+        }
 
         // A quick reboot fails too few checks to begin a warm-up. A server that is down gets a whole
         // one anyway.

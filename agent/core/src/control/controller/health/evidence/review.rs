@@ -46,6 +46,7 @@ impl Evidence {
             self.owner_since = Some(self.now);
             // Every closed port is a new failure for a new owner.
             before.clear();
+            self.adopt_hangs(&cx.facts);
             // Only the previous owner may know that these ports have ever worked.
             for (place, port) in announced_ports(&cx.facts) {
                 self.on_lost_port(&cx.facts, &place, port);
@@ -58,12 +59,14 @@ impl Evidence {
         if self.now >= self.next_review {
             self.next_review = self.now + REVIEW_EVERY;
             self.review_failures(cx, actions);
+            self.review_hangs(&cx.facts, health);
         }
     }
 
     fn follow_other_owner(&mut self, cx: &Context<'_>) {
         if self.owner_since.take().is_some() {
             self.previous_owner_until = self.now;
+            self.vip_lost_at = Some(self.now);
             for server in self.servers.values_mut() {
                 server.failures.clear();
                 server.has_failed_check = false;
@@ -83,6 +86,11 @@ impl Evidence {
             return;
         };
         if self.closed.contains_key(&(server, port)) {
+            let unanswered = &mut self.servers.entry(server).or_default().unanswered;
+            // The restart of another service does not repair the hung one.
+            if unanswered.marks.is_empty() || unanswered.marks.contains_key(&port) {
+                unanswered.start_over(self.now);
+            }
             return self.on_lost_port(&cx.facts, &place, port);
         }
         // A port also leaves the list when its agent stops reporting. The probes then decide.
@@ -173,6 +181,8 @@ impl Evidence {
             self.servers
                 .retain(|id, _| placement::of(facts, *id).is_some());
             Arc::make_mut(&mut self.serving.servers).retain(|id, _| self.servers.contains_key(id));
+            self.reply_histories
+                .retain(|backend, _| !facts.frontends_of(backend).is_empty());
             self.proven
                 .retain(|backend, _| !facts.frontends_of(backend).is_empty());
         }
@@ -204,6 +214,8 @@ impl Evidence {
                 record.update(self.now, true, Some(onset));
             }
         }
+        // A request from the warm-up may fail only now.
+        self.server(place.id).unanswered.counts_from = self.now;
         // The verdict replaces what the check covers. Any other port must still open.
         let failures = &mut self.servers.entry(place.id).or_default().failures;
         failures.retain(|part, _| match *part {

@@ -1,0 +1,44 @@
+//! Tests of when the tracker announces a hung server.
+
+use super::*;
+use crate::base::version::RecordVersion;
+use std::sync::Arc;
+
+/// The changes after a mark has lasted for two seconds.
+fn changes(version: u32, viewpoint: Viewpoint, severity: Severity) -> Vec<Change> {
+    let mut site = Site::new();
+    Arc::make_mut(&mut site.state.facts).active_version = RecordVersion(version);
+    let mark = Condition::new(
+        ConditionKind::ServerHung,
+        "b/s:515",
+        severity,
+        "hung".into(),
+    );
+    let mut changes = Vec::new();
+    for second in 0..=2 {
+        let time = (at_ms(second * 1000), site.wall());
+        changes.extend(
+            site.tracker
+                .step(time, &site.state.facts, viewpoint, vec![mark.clone()]),
+        );
+    }
+    changes
+}
+
+#[test]
+fn a_hang_enters_the_event_log_from_version_6() {
+    assert_eq!(changes(5, Viewpoint::Leader, Warning), []);
+    assert!(matches!(
+        changes(6, Viewpoint::Leader, Warning)[..],
+        [Change::Record(_)]
+    ));
+}
+
+#[test]
+fn a_survivor_announces_a_hang_only_if_it_is_an_outage() {
+    assert_eq!(changes(6, Viewpoint::Survivor, Warning), []);
+    assert!(matches!(
+        changes(6, Viewpoint::Survivor, Critical)[..],
+        [Change::Raise(_)]
+    ));
+}
