@@ -170,21 +170,15 @@ pub(crate) fn add_progress(cx: &Context, facts: &Facts, spreads: &mut [pb::Sprea
     }
 }
 
-/// Devices leave a dead machine or a hung server while it is still up, which is no reason to rebalance.
+/// Devices leave a dead machine before its checks have failed, which is no reason to rebalance.
 pub(super) fn discount_lost_nodes(
     facts: &Facts,
     snapshot: &ControllerStatus,
     spreads: &mut [pb::Spread],
 ) {
     let is_lost = |share: &pb::ServerShare| {
-        let Some(place) = placement::named(facts, &share.server) else {
-            return false;
-        };
-        let is_unreachable = place
-            .node_id()
-            .is_some_and(|id| snapshot.unreachable.contains(&id));
-        let is_hung = snapshot.overlay.findings.hangs.contains_key(&place.id);
-        share.target > share.clients && (is_unreachable || is_hung)
+        let node = placement::named(facts, &share.server).and_then(|place| place.node_id());
+        share.target > share.clients && node.is_some_and(|id| snapshot.unreachable.contains(&id))
     };
     for spread in spreads {
         spread.uneven = spread.uneven && !spread.servers.iter().any(is_lost);
