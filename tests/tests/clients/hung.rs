@@ -136,7 +136,7 @@ struct Site {
 impl Site {
     fn start(vip: &'static str, mode: &str, avoid_hung: bool) -> Site {
         let mut config = Config::simple(PORT, &NODES);
-        // A lapse of the lease discards the evidence, and a busy machine causes that with "lan".
+        // A lapse of the lease discards the waiting requests. A busy machine causes that with "lan".
         config.timing = Timing::Wan;
         config.backends[0].name = "app".into();
         // With "purge", a mark that invoked `on_down` would cut the job.

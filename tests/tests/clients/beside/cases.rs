@@ -67,6 +67,8 @@ pub const CASES: &[Case] = &[
     case("plain", "the client says nothing and goes", |way| {
         let _client = way.open();
         way.until("scur", 1);
+        // HAProxy counts the session before it has connected, and logs a close until then as `CC`.
+        std::thread::sleep(std::time::Duration::from_millis(200));
     }),
     case("plain", "the client breaks off", |way| {
         let mut client = way.open();
