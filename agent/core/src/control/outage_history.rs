@@ -230,13 +230,15 @@ impl Observer {
         from: ClockReading,
         previous: Instant,
     ) -> ClockReading {
-        let owner = sample.facts.owner.as_ref();
-        let took_over_at = owner.map(|owner| sample.now.boot_at(owner.since));
         let since = match tenure {
             Tenure::Owner(since) | Tenure::Survivor(since) => since,
             Tenure::Standby { .. } => {
                 // A leader may wait before it takes the VIP, for example for a survivor's release.
-                let owned = took_over_at.unwrap_or(previous);
+                let owned = sample
+                    .facts
+                    .owner
+                    .as_ref()
+                    .map_or(previous, |o| sample.now.boot_at(o.since));
                 self.leader_heard_at.max(previous).max(owned)
             }
             Tenure::Vacant => sample.now.boot,
@@ -260,10 +262,6 @@ impl Observer {
             (None, Tenure::Owner(_) | Tenure::Survivor(_) | Tenure::Vacant) => {
                 (Evidence::Silence, ServiceState::VipDown)
             }
-            (None, _) if took_over_at.is_some_and(|at| from.boot < at && at <= sample.now.boot) => {
-                (Evidence::Silence, ServiceState::VipDown)
-            }
-            // The owner has served all the time, and this node was only searching for it.
             (None, _) => return start,
             (_, Tenure::Owner(_)) if was_survivor => return from,
             (Some(ServiceState::Failover), _) if is_planned => return from,
