@@ -18,6 +18,11 @@ impl Instant {
         Duration::from_nanos(self.0)
     }
 
+    /// Returns [`Instant::ZERO`] for a time before the boot.
+    pub fn saturating_sub(self, duration: Duration) -> Instant {
+        self.since_boot().saturating_sub(duration).into()
+    }
+
     /// Returns zero if `earlier` is later.
     pub const fn saturating_since(self, earlier: Instant) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))

@@ -81,13 +81,13 @@ impl Observer {
                 self.is_application_failing = true;
                 // After a release, `on_loss` may have stopped the application.
                 if self.tenure_ended_at.is_none() {
-                    self.application_stopped_at = Some(earlier(seen.at, margin));
+                    self.application_stopped_at = Some(seen.at.saturating_sub(margin));
                 }
             }
             (ObservationKind::VipCheckPassed, _) => self.is_application_failing = false,
             (ObservationKind::Survived { after, is_measured }, _) => {
                 let measured = after.filter(|_| is_measured);
-                self.last_beacon_at = measured.map(|(_, ago)| earlier(seen.at, ago));
+                self.last_beacon_at = measured.map(|(_, ago)| seen.at.saturating_sub(ago));
             }
             (ObservationKind::Heard(_), _) => self.leader_heard_at = seen.at,
             (ObservationKind::LastHeard(_), Some(Tenure::Standby { .. }))
@@ -495,10 +495,6 @@ impl Observer {
         let covered = self.covered.filter(|_| self.tenure.is_some());
         covered.map_or(now, |at| at.wall.min(now))
     }
-}
-
-fn earlier(at: Instant, by: Duration) -> Instant {
-    Instant::from(at.since_boot().saturating_sub(by))
 }
 
 fn reading(now: ClockReading, boot: Instant) -> ClockReading {

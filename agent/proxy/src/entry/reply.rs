@@ -97,7 +97,7 @@ impl SessionEntry {
         };
         if let Some(waited) = &mut seen.unanswered_for {
             // A heartbeat or a TLS alert of the client must not begin the wait again.
-            let sent_at = Instant::from(at.since_boot().saturating_sub(*waited));
+            let sent_at = at.saturating_sub(*waited);
             *waited = at - *reply.asked_at.get_or_insert(sent_at);
         } else if reply.is_trial && end.is_some() {
             lock(link.stats.trials()).withdraw();

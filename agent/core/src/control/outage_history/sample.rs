@@ -178,7 +178,7 @@ impl Sample {
         };
         let shortage_since = self
             .lacks_sockets
-            .then(|| super::earlier(self.now.boot, SHORTAGE_REPORTED_AFTER));
+            .then(|| self.now.boot.saturating_sub(SHORTAGE_REPORTED_AFTER));
         let fails_since = availability.since().or(shortage_since);
         ServiceSample {
             service: Service::new(&spec.name, false),

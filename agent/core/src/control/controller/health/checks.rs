@@ -193,7 +193,7 @@ impl Checks {
         if !result.passed() && !watched.here.health().is_fully_down() {
             note_failure(&mut self.counts, server);
         }
-        watched.checked_at = now.since_boot().saturating_sub(result.took).into();
+        watched.checked_at = now.saturating_sub(result.took);
         watched.here.on_checked(now, result);
         self.follows_checks = true;
         watched.checked_from = self.me;

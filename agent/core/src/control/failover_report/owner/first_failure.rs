@@ -43,7 +43,7 @@ impl OwnerChange<'_> {
         let Kind::VipCheckFailed { margin } = check.sight else {
             return None;
         };
-        let stopped = Instant::from(check.at.since_boot().saturating_sub(margin));
+        let stopped = check.at.saturating_sub(margin);
         self.facts
             .config
             .frontends

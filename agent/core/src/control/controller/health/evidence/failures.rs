@@ -63,7 +63,7 @@ impl Evidence {
         result: &CheckResult,
     ) {
         let facts = &*cx.facts;
-        let began = self.now.since_boot().saturating_sub(result.took).into();
+        let began = self.now.saturating_sub(result.took);
         if purpose == CheckPurpose::Scheduled && self.owner_since.is_some() {
             self.server(place.id).has_failed_check = !result.passed();
         }

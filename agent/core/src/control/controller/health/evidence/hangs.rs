@@ -196,7 +196,7 @@ impl Evidence {
             }
             Outcome::LongPoll | Outcome::OneWay => history.ignore(seen.client),
             Outcome::Unanswered(waited) => {
-                let sent_at = Instant::from(self.now.since_boot().saturating_sub(waited));
+                let sent_at = self.now.saturating_sub(waited);
                 let is_displaced = displaced_at.is_some_and(|at| at <= sent_at);
                 let counts = sent_at >= counts_from && !history.ignored.contains(&seen.client);
                 if counts && sent_at >= seen.replied_at {
