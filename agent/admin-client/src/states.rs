@@ -192,12 +192,9 @@ pub fn usability(server: &ServerStatus) -> Usability {
     }
 }
 
-/// The answer for a refusal or a wait. Without `avoid_hung`, a hang is only reported.
+/// The answer for a refusal or a wait.
 pub fn enforced_usability(server: &ServerStatus) -> Usability {
-    match usability(server) {
-        Usability::Hung if !server.avoid_hung => Usability::Serving,
-        answer => answer,
-    }
+    usability(server).for_guards(server.hang_enforced)
 }
 
 /// Whether the restart of its machine explains why a server takes no clients. A server that keeps

@@ -254,11 +254,11 @@ mod tests {
     }
 
     #[test]
-    fn a_hung_server_is_an_obstacle_only_with_the_key() {
+    fn a_hung_server_is_an_obstacle_only_if_the_hang_is_enforced() {
         let mut status = cluster("Ll");
         status.servers[1].usability = "hung".into();
         assert_eq!(obstacle(&status), None);
-        status.servers[1].avoid_hung = true;
+        status.servers[1].hang_enforced = true;
         assert_eq!(
             obstacle(&status),
             Some(Obstacle::NoWarmServer("app".into()))

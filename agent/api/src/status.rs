@@ -569,6 +569,7 @@ pub(crate) fn server_status(
         warmup_left_ms: warm_at.map_or(0, |at| millis(at.saturating_since(snapshot.taken_at))),
         usability: usability.map_or("", Usability::word).to_owned(),
         avoid_hung: b.avoid_hung,
+        hang_enforced: snapshot.overlay.findings.has_enforced_hang(id),
         throttle: throttle.map_or(0, u32::from),
         dns_name: s.dns_name.clone().unwrap_or_default(),
         direct,

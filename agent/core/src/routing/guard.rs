@@ -1,7 +1,6 @@
 //! Guards the last server that works, before a change is proposed. `apply` knows only the replicated
 //! health, in which a dead server stays up until its checks have failed.
 
-use crate::base::id::ServerId;
 use crate::base::time::Timestamp;
 use crate::routing::usability::Usability;
 use crate::routing::view::Routes;
@@ -13,10 +12,7 @@ use crate::state::{Facts, placement};
 pub fn with_failures(facts: &Facts, overlay: &Overlay) -> Option<Facts> {
     let mut failed = Vec::new();
     for (id, usability) in Routes::from_facts(facts, overlay).usabilities() {
-        let usability = match usability {
-            Usability::Hung if !has_replacement(facts, overlay, id) => Usability::Serving,
-            other => other,
-        };
+        let usability = usability.for_guards(overlay.findings.has_enforced_hang(id));
         let is_uncommitted = overlay.health.get(&id) == Some(&false) && facts.is_up(id);
         let is_leaving = overlay.findings.restarting.contains(&id);
         if usability.fails() || is_leaving || (is_uncommitted && !usability.works()) {
@@ -32,15 +28,6 @@ pub fn with_failures(facts: &Facts, overlay: &Overlay) -> Option<Facts> {
     };
     let result = known.override_health(&failed, Some(&down), true, Timestamp(0), "");
     result.ok().map(|_| known)
-}
-
-/// A mark refuses nothing without `avoid_hung`, and must not block the repair if all servers hang.
-fn has_replacement(facts: &Facts, overlay: &Overlay, hung: ServerId) -> bool {
-    placement::of(facts, hung).is_some_and(|place| {
-        let mut servers = placement::in_backend(facts, place.backend);
-        place.backend.avoid_hung
-            && servers.any(|s| facts.is_up(s.id) && !overlay.findings.hangs.contains_key(&s.id))
-    })
 }
 
 /// Why `target` must stay in service by what is `known`. What `apply` refuses is left to it, because

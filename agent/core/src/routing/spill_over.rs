@@ -35,7 +35,7 @@ pub(super) fn keep_last_servers(facts: &Facts, found: &Findings, backends: &mut 
     let is_usable = |s: &ServerView| {
         s.accepts(ClientKind::New)
             && !s.is_silent()
-            && s.avoided_since().is_none()
+            && !found.has_enforced_hang(s.id)
             && !found.failing_beside_restart.contains(&s.id)
     };
     for place in 0..backends.len() {

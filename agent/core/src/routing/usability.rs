@@ -65,6 +65,14 @@ impl Usability {
         )
     }
 
+    /// The answer for a refusal or a wait. A hang that is not enforced is only reported.
+    pub const fn for_guards(self, is_hang_enforced: bool) -> Usability {
+        match self {
+            Self::Hung if !is_hang_enforced => Self::Serving,
+            other => other,
+        }
+    }
+
     pub fn word(self) -> &'static str {
         let found = Self::WORDS.iter().find(|(known, _)| *known == self);
         found.map_or("", |(_, word)| word)
@@ -113,7 +121,7 @@ impl ServerView {
         is_admitted && !is_in_reserve && self.cut.is_none()
     }
 
-    /// Since when new connections avoid it because it hangs. Only then may a mark change a decision.
+    /// Since when new connections avoid it because it hangs.
     pub fn avoided_since(&self) -> Option<Instant> {
         self.hang.as_ref()?.avoided_since
     }

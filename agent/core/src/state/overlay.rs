@@ -51,11 +51,18 @@ pub struct Findings {
 pub struct Hang {
     /// The server's marked ports.
     pub ports: BTreeSet<u16>,
-    /// Since when new connections avoid it. That needs `avoid_hung`, and a server without a mark.
+    /// The server cannot stand in for another. That needs `avoid_hung`, and a server without a
+    /// mark, because a hang of all servers must not block their repair.
+    pub is_enforced: bool,
+    /// Since when new connections avoid it. Only an enforced hang is avoided.
     pub avoided_since: Option<Instant>,
 }
 
 impl Findings {
+    pub fn has_enforced_hang(&self, server: ServerId) -> bool {
+        self.hangs.get(&server).is_some_and(|hang| hang.is_enforced)
+    }
+
     pub fn liveness_of(&self, server: ServerId) -> Liveness {
         self.liveness.get(&server).copied().unwrap_or_default()
     }

@@ -286,11 +286,9 @@ impl Grouping<'_> {
             symptoms.extend(self.take_paths(node, None));
         }
         // The agent may have stopped alone, and a dead machine's checks take time to fail.
-        let (up, out): (Vec<&ServerStatus>, Vec<&ServerStatus>) =
-            servers.into_iter().partition(|s| {
-                let usability = self.usability(s);
-                usability.works() || (usability == Usability::Hung && !s.avoid_hung)
-            });
+        let (up, out): (Vec<&ServerStatus>, Vec<&ServerStatus>) = servers
+            .into_iter()
+            .partition(|s| self.usability(s).for_guards(s.hang_enforced).works());
         let clients = if !up.is_empty() {
             format!(
                 "Devices stay on {} only if its application still answers.",

@@ -13,6 +13,7 @@ fn hung(is_avoided: bool, bound: Option<(u32, Timestamp)>) -> View {
     backend.on_down = OnDown::Purge;
     backend.servers[0].hang = Some(Hang {
         ports: [5022].into(),
+        is_enforced: is_avoided,
         avoided_since: is_avoided.then_some(Instant::ZERO),
     });
     view(backend, bound)

@@ -22,8 +22,11 @@ impl Evidence {
         }
         for (&id, server) in &self.servers {
             if self.owner_since.is_some() && !server.unanswered.marks.is_empty() {
+                let place = placement::of(&cx.facts, id);
                 let hang = Hang {
                     ports: server.unanswered.marks.keys().copied().collect(),
+                    is_enforced: place
+                        .is_some_and(|p| !self.replacements(&cx.facts, &p).is_empty()),
                     avoided_since: server.unanswered.avoided_since,
                 };
                 found.hangs.insert(id, hang);

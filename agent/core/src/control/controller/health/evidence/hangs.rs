@@ -5,6 +5,7 @@
 //! the port's record of prompt replies instead.
 
 use super::{Evidence, ServerHealth};
+use crate::base::id::ServerId;
 use crate::base::time::Instant;
 use crate::control::availability::port_of_subject;
 use crate::control::controller::context::Context;
@@ -234,22 +235,35 @@ impl Evidence {
         })
     }
 
-    /// Whether the backend has the key, and a server without a mark could take the clients.
-    fn may_avoid(&self, facts: &Facts, place: &Placement<'_>) -> bool {
-        let own = place.backend;
+    /// The servers without a mark that could replace a hung one, in its backend or its groups.
+    /// There are none without `avoid_hung`.
+    pub(super) fn replacements(&self, facts: &Facts, hung: &Placement<'_>) -> Vec<ServerId> {
+        let own = hung.backend;
         if !own.avoid_hung || !facts.routes_each_client(own) {
-            return false;
+            return Vec::new();
         }
         let groups = Vec::from_iter(facts.config.groups.iter().filter(|g| g.has(&own.name)));
-        let backends = facts.config.backends.iter();
-        let related =
-            backends.filter(|b| b.name == own.name || groups.iter().any(|g| g.has(&b.name)));
-        related
-            .flat_map(|b| placement::in_backend(facts, b))
-            .any(|other| {
+        let mut found = Vec::new();
+        for backend in &facts.config.backends {
+            if backend.name != own.name && !groups.iter().any(|g| g.has(&backend.name)) {
+                continue;
+            }
+            for other in placement::in_backend(facts, backend) {
                 let known = self.servers.get(&other.id);
-                known.is_none_or(|s| s.unanswered.marks.is_empty()) && self.gets_clients(other.id)
-            })
+                let is_marked = known.is_some_and(|s| !s.unanswered.marks.is_empty());
+                // A survivor's verdicts are not in `facts`.
+                if !is_marked && (facts.is_up(other.id) || self.gets_clients(other.id)) {
+                    found.push(other.id);
+                }
+            }
+        }
+        found
+    }
+
+    /// Whether a replacement takes clients now.
+    fn may_avoid(&self, facts: &Facts, hung: &Placement<'_>) -> bool {
+        let replacements = self.replacements(facts, hung);
+        replacements.into_iter().any(|id| self.gets_clients(id))
     }
 
     /// Ends the marks that have lapsed, or that a verdict or a warm-up has replaced.
@@ -259,7 +273,8 @@ impl Evidence {
             !server.unanswered.marks.is_empty() || !server.unanswered.open.is_empty()
         });
         for place in Vec::from_iter(doubted.filter_map(|(id, _)| placement::of(facts, *id))) {
-            let may_avoid = self.may_avoid(facts, &place);
+            let is_avoided = self.server(place.id).unanswered.avoided_since.is_some();
+            let stays_avoided = is_avoided && self.may_avoid(facts, &place);
             let unanswered = &mut self.server(place.id).unanswered;
             if !is_ready(facts, health, &place) {
                 unanswered.start_over(now);
@@ -272,7 +287,7 @@ impl Evidence {
                 }
                 !has_lapsed
             });
-            if unanswered.marks.is_empty() || !may_avoid {
+            if unanswered.marks.is_empty() || !stays_avoided {
                 unanswered.avoided_since = None;
             }
             self.publish(facts, &place, self.gets_clients(place.id));

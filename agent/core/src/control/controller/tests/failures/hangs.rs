@@ -2,6 +2,8 @@
 
 use super::*;
 use crate::routing::replies::{Exchange, Outcome};
+use crate::routing::usability::Usability;
+use crate::routing::view::Routes;
 
 const RESET: Outcome = Outcome::Unanswered(Duration::ZERO);
 
@@ -109,6 +111,7 @@ fn a_hang_of_all_is_an_outage_until_its_last_request_and_its_end_moves_nobody() 
     let last = site.now();
     assert_eq!(site.marks(), [Some(false); 2]);
     assert_eq!(site.outage(), Some(Availability::Hung(first..last)));
+    assert!(!site.0.c.overlay().findings.has_enforced_hang(SERVERS[1]));
     site.exchange(0, 1, Outcome::Prompt);
     assert_eq!(site.marks(), [None, Some(false)]);
     assert_eq!(site.outage(), None);
@@ -132,4 +135,17 @@ fn the_late_replies_after_a_hang_do_not_hide_the_next_one() {
     assert_eq!(site.marks(), [None, None]);
     site.fail(0, &[1, 2, 1]);
     assert_eq!(site.marks(), [Some(true), None]);
+}
+
+#[test]
+fn a_rebooting_server_sends_no_client_to_a_hung_one_that_is_not_yet_avoided() {
+    let mut site = Site::with_replies(5);
+    site.fail(0, &[1, 2, 1]);
+    site.fail(1, &[3, 4, 3]);
+    site.exchange(0, 1, Outcome::Prompt);
+    assert_eq!(site.marks(), [None, Some(false)]);
+    let mut overlay = site.0.c.overlay();
+    overlay.findings.restarting.insert(SERVERS[0]);
+    let routes = Routes::from_facts(site.0.c.facts(), &overlay);
+    assert_eq!(routes.usabilities()[&SERVERS[0]], Usability::Serving);
 }
