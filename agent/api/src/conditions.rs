@@ -59,7 +59,7 @@ impl ConditionWatch {
         found
     }
 
-    /// A follower with quorum finds nothing, because it lacks the members' reports.
+    /// A follower with quorum lacks the members' reports, and finds only what it sees as a survivor.
     async fn observe_service(
         &self,
         now: Instant,
@@ -67,7 +67,8 @@ impl ConditionWatch {
         snapshot: &ControllerStatus,
     ) -> Vec<Condition> {
         let cx = &self.cx;
-        if snapshot.raft.role != RaftRole::Leader && !snapshot.quorum_lost {
+        let follows = snapshot.raft.role != RaftRole::Leader && !snapshot.quorum_lost;
+        if follows && snapshot.contact.serves_since.is_none() {
             return Vec::new();
         }
         let read = |c: &Controller| {
@@ -95,6 +96,9 @@ impl ConditionWatch {
             reports: &snapshot.reports,
             tolerance: snapshot.fault_tolerance.as_ref(),
         };
+        if follows {
+            return situation.of_survivor();
+        }
         if snapshot.quorum_lost {
             let loss = cx.describe_quorum_loss(now, &snapshot.contact);
             return situation.without_quorum(&cx.member.name, &loss.message);
@@ -134,26 +138,25 @@ impl ConditionWatch {
         // A former owner without a log cannot follow the election, but it hears the next owner.
         let is_only_finishing = cx.consensus.has_storage_failed()
             && cx.consensus.carry_over().former_owner.is_finishing();
+        let observes = standing.leads
+            || standing.viewpoint == Viewpoint::Survivor
+            || (is_member && standing.has_lost_quorum);
         let (conditions, viewpoint) = if is_only_finishing {
             (Vec::new(), Viewpoint::Stale)
-        } else if standing.leads || (is_member && standing.has_lost_quorum) {
+        } else if observes {
             let snapshot = cx.controller_status(now).await.ok()?;
-            let viewpoint = match snapshot.quorum_lost {
-                true if snapshot.contact.serves_since.is_some() => Viewpoint::Survivor,
-                // A new leader may not have applied its predecessor's notes yet.
-                false if snapshot.raft.role == RaftRole::Leader && standing.is_caught_up => {
-                    Viewpoint::Leader
-                }
-                _ => Viewpoint::Stale,
+            let found = self.observe(now, &facts, &snapshot).await;
+            // A leader that has stepped down meanwhile finds nothing, and must end no condition.
+            let has_changed = standing.leads != (snapshot.raft.role == RaftRole::Leader)
+                || standing.has_lost_quorum != snapshot.quorum_lost;
+            let viewpoint = if has_changed {
+                Viewpoint::Stale
+            } else {
+                standing.viewpoint
             };
-            (
-                [self.observe(now, &facts, &snapshot).await, channels].concat(),
-                viewpoint,
-            )
-        } else if standing.is_caught_up && !cx.is_survivor() {
-            (Vec::new(), Viewpoint::Follower)
+            ([found, channels].concat(), viewpoint)
         } else {
-            (Vec::new(), Viewpoint::Stale)
+            (Vec::new(), standing.viewpoint)
         };
         lock(&self.tracker).set_failover_timeout(cx.consensus.grant_length());
         let changes =
@@ -202,19 +205,15 @@ impl ConditionWatch {
 struct Standing {
     leads: bool,
     has_lost_quorum: bool,
-    /// It knows a leader and has applied an entry of that leader's term.
-    is_caught_up: bool,
+    viewpoint: Viewpoint,
 }
 
 impl Standing {
     fn of(controller: &Controller, now: Instant) -> Standing {
-        let (raft, has_lost_quorum) = (controller.raft(), controller.has_lost_quorum(now));
         Standing {
-            leads: raft.role == RaftRole::Leader,
-            has_lost_quorum,
-            is_caught_up: !has_lost_quorum
-                && raft.leader.is_some()
-                && raft.applied_term == raft.term,
+            leads: controller.raft().role == RaftRole::Leader,
+            has_lost_quorum: controller.has_lost_quorum(now),
+            viewpoint: Viewpoint::of(controller, now),
         }
     }
 }
@@ -272,7 +271,8 @@ pub(crate) async fn watch_conditions(
                 write_log(severity, &line);
             }
         }
-        if logged.is_some() || standing.is_caught_up {
+        let is_caught_up = matches!(standing.viewpoint, Viewpoint::Leader | Viewpoint::Follower);
+        if logged.is_some() || is_caught_up {
             logged = Some(facts);
         }
     }

@@ -121,9 +121,9 @@ impl Situation<'_> {
     /// The current conditions, most severe first.
     pub fn conditions(&self) -> Vec<Condition> {
         let vip = self
-            .survivor_beside_leader()
+            .owner_without_sockets()
+            .or_else(|| self.survivor_beside_leader())
             .or_else(|| self.cut_off_leader())
-            .or_else(|| self.owner_without_sockets())
             .or_else(|| self.owner_off_segment())
             .or_else(|| self.vip_down())
             .or_else(|| self.failing_application());
@@ -184,15 +184,14 @@ impl Situation<'_> {
 
     /// Unlike other obstacles, this one can keep the VIP on its node although another is eligible.
     fn owner_without_sockets(&self) -> Option<Condition> {
-        let serves = self.owns || self.survivor == Some(self.me);
-        let own = self
-            .reports
-            .get(&self.me)
-            .filter(|own| serves && own.lacks_sockets)?;
+        let owner = if self.owns { self.me } else { self.survivor? };
+        let (_, report) = self
+            .heard()
+            .find(|(node, report)| *node == owner && report.lacks_sockets)?;
         let mut text = format!(
             "{} owns the virtual IPs but cannot serve new connections: {}",
-            self.facts.node_name(self.me),
-            own.why_not
+            self.facts.node_name(owner),
+            report.why_not
         );
         if self.owns && self.heard().any(|(_, report)| report.eligible) {
             text += ". This fault moves the virtual IPs at most once an hour; `ha-cli move-leader` moves them now";

@@ -62,8 +62,14 @@ async fn observe(site: &Site, node: usize, running: &Running) {
         running.clock.expiry_time();
         scheduler::sleep(Duration::from_secs(1)).await;
         let time = (node_now(), wall_of(node));
-        let read = move |c: &Controller| (viewpoint(c, time.0), conditions(c, time));
-        let Some((mut viewpoint, mut found)) = running.driver.ask(read).await else {
+        let read = move |c: &Controller| {
+            (
+                Viewpoint::of(c, time.0),
+                follows(c, time.0),
+                conditions(c, time),
+            )
+        };
+        let Some((mut viewpoint, is_follower, mut found)) = running.driver.ask(read).await else {
             return;
         };
         let consensus = &running.consensus;
@@ -71,7 +77,7 @@ async fn observe(site: &Site, node: usize, running: &Running) {
             viewpoint = Viewpoint::Stale;
             found = None;
         }
-        if let Some(found) = &mut found {
+        if let Some(found) = found.as_mut().filter(|_| !is_follower) {
             tamper::conditions(site.universe.planted, found);
             truth::on_status(site, node, found);
             super::hangs::check_marks(site, &consensus.facts(), found);
@@ -143,26 +149,15 @@ async fn record(running: &Running, changes: Vec<Change>) {
     }
 }
 
-fn viewpoint(c: &Controller, now: Instant) -> Viewpoint {
-    let raft = c.raft();
-    let is_survivor = c.serving_without_quorum().is_some();
-    let has_quorum = !c.has_lost_quorum(now);
-    let is_caught_up = has_quorum && raft.leader.is_some() && raft.applied_term == raft.term;
-    if is_caught_up && raft.role == RaftRole::Leader {
-        Viewpoint::Leader
-    } else if is_caught_up && !is_survivor {
-        Viewpoint::Follower
-    } else if is_survivor && !has_quorum {
-        Viewpoint::Survivor
-    } else {
-        Viewpoint::Stale
-    }
+/// A follower shows its leader's status.
+fn follows(c: &Controller, now: Instant) -> bool {
+    !c.has_lost_quorum(now) && c.raft().role != RaftRole::Leader
 }
 
-/// `None` on a follower, which shows its leader's status.
+/// `None` on a follower that serves no clients.
 fn conditions(c: &Controller, (now, wall): (Instant, Timestamp)) -> Option<Vec<Condition>> {
     let has_quorum = !c.has_lost_quorum(now);
-    if has_quorum && c.raft().role != RaftRole::Leader {
+    if follows(c, now) && c.serving_without_quorum().is_none() {
         return None;
     }
     let (facts, overlay, tolerance) = (c.facts(), c.overlay(), c.fault_tolerance(now));
@@ -187,7 +182,9 @@ fn conditions(c: &Controller, (now, wall): (Instant, Timestamp)) -> Option<Vec<C
             .collect(),
         tolerance: tolerance.as_ref(),
     };
-    Some(if has_quorum {
+    Some(if follows(c, now) {
+        situation.of_survivor()
+    } else if has_quorum {
         situation.conditions()
     } else {
         situation.without_quorum(&facts.node_name(c.me()), "no quorum")

@@ -43,12 +43,20 @@ impl Situation<'_> {
             severity,
             text,
         )];
+        found.extend(self.of_survivor());
+        found.sort_by_key(|c| Reverse(c.severity));
+        found
+    }
+
+    /// What fails for the clients that this node serves as a survivor. No leader sees their
+    /// connections, and one that keeps restarting announces nothing.
+    pub fn of_survivor(&self) -> Vec<Condition> {
+        let mut found = Vec::new();
         if self.survivor == Some(self.me) {
             found.extend(self.owner_without_sockets());
             found.extend(self.backends_and_ports());
             found.extend(self.servers());
         }
-        found.sort_by_key(|c| Reverse(c.severity));
         found
     }
 

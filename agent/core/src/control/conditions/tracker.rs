@@ -10,7 +10,7 @@ use super::{Condition, ConditionKind};
 use crate::base::id::ServerId;
 use crate::base::time::{Instant, Timestamp, outlasting};
 use crate::control::availability::port_of_subject;
-use crate::control::controller::QUORUM_GRACE;
+use crate::control::controller::{Controller, QUORUM_GRACE, RaftRole};
 use crate::control::vip_probe::UNTIL_REPORTED;
 use crate::model::{Protocol, Severity};
 use crate::state::Facts;
@@ -62,10 +62,28 @@ pub enum Viewpoint {
     Leader,
     /// Its event log is current.
     Follower,
-    /// It observes the servers and backends.
+    /// It serves without a lease, possibly beside a leader, and observes the servers and backends.
     Survivor,
     /// It knows only whether it has quorum.
     Stale,
+}
+
+impl Viewpoint {
+    pub fn of(c: &Controller, now: Instant) -> Viewpoint {
+        let raft = c.raft();
+        // A new leader may not have applied its predecessor's notes yet.
+        let is_caught_up =
+            !c.has_lost_quorum(now) && raft.leader.is_some() && raft.applied_term == raft.term;
+        if is_caught_up && raft.role == RaftRole::Leader {
+            Viewpoint::Leader
+        } else if c.serving_without_quorum().is_some() {
+            Viewpoint::Survivor
+        } else if is_caught_up {
+            Viewpoint::Follower
+        } else {
+            Viewpoint::Stale
+        }
+    }
 }
 
 #[derive(Debug)]

@@ -74,7 +74,8 @@ impl Tracker {
                 (
                     ConditionKind::BackendDown
                     | ConditionKind::PortDown
-                    | ConditionKind::ServerHung,
+                    | ConditionKind::ServerHung
+                    | ConditionKind::VipDown,
                     Severity::Critical,
                 ) => self.viewpoint.0 == Viewpoint::Survivor,
                 (ConditionKind::VipDown, Severity::Warning) => {
@@ -105,7 +106,9 @@ impl Tracker {
             let seen = self.seen.get(key).map(|seen| &seen.condition);
             let persists = match key.0 {
                 ConditionKind::VipDown => {
-                    seen.is_some() || recorded.get(key) == Some(&Severity::Critical)
+                    viewpoint == Viewpoint::Stale
+                        || seen.is_some()
+                        || recorded.get(key) == Some(&Severity::Critical)
                 }
                 _ => {
                     !knows_backends
