@@ -230,16 +230,13 @@ impl Observer {
         from: ClockReading,
         previous: Instant,
     ) -> ClockReading {
+        let owner = sample.facts.owner.as_ref();
+        let took_over_at = owner.map_or(previous, |owner| sample.now.boot_at(owner.since));
         let since = match tenure {
             Tenure::Owner(since) | Tenure::Survivor(since) => since,
             Tenure::Standby { .. } => {
                 // A leader may wait before it takes the VIP, for example for a survivor's release.
-                let owned = sample
-                    .facts
-                    .owner
-                    .as_ref()
-                    .map_or(previous, |o| sample.now.boot_at(o.since));
-                self.leader_heard_at.max(previous).max(owned)
+                self.leader_heard_at.max(previous).max(took_over_at)
             }
             Tenure::Vacant => sample.now.boot,
         };
@@ -262,6 +259,11 @@ impl Observer {
             (None, Tenure::Owner(_) | Tenure::Survivor(_) | Tenure::Vacant) => {
                 (Evidence::Silence, ServiceState::VipDown)
             }
+            // The takeover has another node's time, so it must lie well within this node's search.
+            (None, _) if (from.boot + SAMPLE_EVERY..sample.now.boot).contains(&took_over_at) => {
+                (Evidence::Silence, ServiceState::VipDown)
+            }
+            // The owner may have served while this node was searching for it.
             (None, _) => return start,
             (_, Tenure::Owner(_)) if was_survivor => return from,
             (Some(ServiceState::Failover), _) if is_planned => return from,
