@@ -344,7 +344,7 @@ impl Observer {
                 && !seen.state.is_planned()
             {
                 seen.state = ServiceState::VipUnreachable;
-                seen.fails_since = Some(since);
+                seen.fails_since = sample.reached_peer_at.max(Some(since));
             }
             let service = &seen.service;
             let sampled = (Evidence::Owner, seen.state);

@@ -203,6 +203,11 @@ impl Controller {
         last_grant.max(Some(held.since))
     }
 
+    /// When this node last reached a server on another member's machine.
+    pub fn reached_peer_at(&self) -> Instant {
+        self.evidence.reached_peer_at(&context_of!(self))
+    }
+
     /// When this node last had evidence of a quorum: its own lease, or a `Lease` from the leader.
     pub fn last_quorum_contact(&self) -> Instant {
         context_of!(self).last_quorum_contact()

@@ -44,8 +44,10 @@ pub struct Sample {
     /// This node leads, and a new log entry would disturb neither a handover nor a full disk.
     pub may_propose: bool,
     pub(super) last_contact: Instant,
-    /// Since when this owner has had no evidence that its network works.
+    /// Since when this owner has heard no other agent.
     pub(super) alone_since: Option<Instant>,
+    /// When such an owner last reached another machine, whose agent may have stopped earlier.
+    pub(super) reached_peer_at: Option<Instant>,
     pub(super) handover_at: Option<Instant>,
     pub(super) failover_timeout: Duration,
     pub(super) overlay: Overlay,
@@ -73,6 +75,10 @@ impl Sample {
         let (own, tenure) = (c.report_of(c.me()), tenure(c, now.boot));
         let mut serving = c.serving(now.boot);
         serving.cannot_serve |= tenure == Some(Tenure::Vacant);
+        // With survivors, an owner already queries the segment, and releases the VIP in silence.
+        let alone_since = c
+            .owns_alone_since()
+            .filter(|_| !c.facts().survivors_possible());
         Sample {
             now,
             facts: c.facts().clone(),
@@ -83,10 +89,8 @@ impl Sample {
                 && !c.lacks_write_quorum()
                 && own.is_some_and(|r| !r.cannot_write),
             last_contact: c.last_quorum_contact(),
-            // With survivors, an owner already queries the segment, and releases the VIP in silence.
-            alone_since: c
-                .owns_alone_since()
-                .filter(|_| !c.facts().survivors_possible()),
+            alone_since,
+            reached_peer_at: alone_since.map(|_| c.reached_peer_at()),
             handover_at: c.last_handover(now.boot).map(|(at, _)| at),
             failover_timeout: c.failover_timeout(),
             overlay: c.overlay(),

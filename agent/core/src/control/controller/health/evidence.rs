@@ -143,6 +143,14 @@ impl Evidence {
         }
     }
 
+    /// When a port of another node's machine last accepted a connection from this one.
+    pub fn reached_peer_at(&self, cx: &Context<'_>) -> Instant {
+        let places = placement::on_nodes(&cx.facts, cx.other_members());
+        let servers = places.filter_map(|place| self.servers.get(&place.id));
+        let times = servers.flat_map(|server| server.port_worked_at.values());
+        times.copied().max().unwrap_or_default()
+    }
+
     /// Notes the checks that a new configuration has added or changed.
     fn note_edits(&mut self, before: &Facts, after: &Facts) {
         for place in placement::all(after) {
