@@ -91,6 +91,15 @@ impl Evidence {
                 self.on_failed(facts, place, port.map_or(Part::Check, Part::Port), began);
             }
             CheckPurpose::Port(port) if result.passed() => self.on_open(facts, place, port, began),
+            // A known failure keeps the pace of its probes.
+            CheckPurpose::Port(port)
+                if !self
+                    .server(place.id)
+                    .failures
+                    .contains_key(&Part::Port(port)) =>
+            {
+                self.on_failed(facts, place, Part::Port(port), began)
+            }
             CheckPurpose::Suspicion
                 if let Some(Probe { port, .. }) = place.quick_probe(PROBE_AFTER) =>
             {

@@ -47,6 +47,7 @@ impl Evidence {
             // Every closed port is a new failure for a new owner.
             before.clear();
             self.adopt_hangs(&cx.facts);
+            self.probe_earlier_failures(&cx.facts, actions);
             // Only the previous owner may know that these ports have ever worked.
             for (place, port) in announced_ports(&cx.facts) {
                 self.on_lost_port(&cx.facts, &place, port);
@@ -60,6 +61,26 @@ impl Evidence {
             self.next_review = self.now + REVIEW_EVERY;
             self.review_failures(cx, actions);
             self.review_hangs(&cx.facts, health);
+        }
+    }
+
+    /// Tests the servers that were failing when this node last had the VIP. Behind a firewall, a
+    /// check or a client would need several seconds to find that they still fail.
+    fn probe_earlier_failures(&self, facts: &Facts, actions: &mut Vec<Action>) {
+        let failed = self
+            .servers
+            .iter()
+            .filter(|(id, server)| server.first_failed_at.is_some() && self.gets_clients(**id));
+        for (&server, _) in failed.take(REVIEWED_MAX) {
+            let place = placement::of(facts, server);
+            if let Some(probe) = place.and_then(|place| place.quick_probe(PROBE_AFTER)) {
+                let purpose = CheckPurpose::Port(probe.port);
+                actions.push(Action::Probe {
+                    server,
+                    probe,
+                    purpose,
+                });
+            }
         }
     }
 
