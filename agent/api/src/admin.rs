@@ -89,7 +89,7 @@ pub(crate) async fn set_state(
         let mut overlay = cx.overlay().await;
         overlay.failing.clone_from(&overlay.findings.stopped);
         let known = guard::with_failures(&facts, &overlay);
-        let known = known.as_ref().unwrap_or(&facts);
+        let known = known.as_ref().map_or(&*facts, |known| &known.facts);
         let checks = cx.ask_per_server(Controller::check_report).await;
         let is_unanswered = |id: ServerId| checks.get(&id).is_some_and(|c| c.is_unanswered);
         let short = known.shortages(&target, &order, began, is_unanswered);

@@ -103,6 +103,7 @@ fn check_release(status: &StatusReply) -> Result<(), Refusal> {
 }
 
 /// Whether the condition is a hang in a backend without `avoid_hung`, which must refuse nothing.
+/// With the key, a hang of all servers refuses a drill too, because a drill repairs nothing.
 fn is_only_reported(status: &StatusReply, condition: &Condition) -> bool {
     let Some((path, _)) = port_of_subject(&condition.subject) else {
         return false;

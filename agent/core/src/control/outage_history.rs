@@ -261,7 +261,9 @@ impl Observer {
             }
             // The takeover has another node's time, so it must lie well within this node's search.
             (None, _) if (from.boot + SAMPLE_EVERY..sample.now.boot).contains(&took_over_at) => {
-                (Evidence::Silence, ServiceState::VipDown)
+                let finding = (Evidence::Silence, ServiceState::VipDown);
+                self.add_to_all(sample, from.wall, sample.now.wall_at(took_over_at), finding);
+                return start;
             }
             // The owner may have served while this node was searching for it.
             (None, _) => return start,

@@ -185,15 +185,18 @@ impl Grouping<'_> {
     fn explain(&self, kind: ConditionKind, symptom: &Symptom) -> Card {
         let subject = &symptom.id.subject;
         let severity = symptom.severity;
-        let own = self.snapshot.reports.get(&self.snapshot.me);
-        let owns = self.snapshot.lease_until.is_some()
-            || self.snapshot.contact.survivor == Some(self.snapshot.me);
+        let lease_holder = self.snapshot.lease_until.map(|_| self.snapshot.me);
+        let owner = lease_holder.or(self.snapshot.contact.survivor);
+        let owns = owner == Some(self.snapshot.me);
+        let exhausted = owner.filter(|node| {
+            self.snapshot
+                .reports
+                .get(node)
+                .is_some_and(|r| r.lacks_sockets)
+        });
         let mut card = match kind {
-            VipDown if owns && own.is_some_and(|own| own.lacks_sockets) => words(
-                format!(
-                    "{} cannot open connections.",
-                    self.facts.node_name(self.snapshot.me)
-                ),
+            VipDown if let Some(node) = exhausted => words(
+                format!("{} cannot open connections.", self.facts.node_name(node)),
                 "New connections to the virtual IP fail. Open ones continue.",
                 "Correct this fault, or move the virtual IP to another node.",
             ),

@@ -105,10 +105,11 @@ impl Tracker {
         self.raised.retain(|key| {
             let seen = self.seen.get(key).map(|seen| &seen.condition);
             let persists = match key.0 {
+                // A survivor's log may be outdated.
+                ConditionKind::VipDown if viewpoint == Viewpoint::Survivor => seen.is_some(),
                 ConditionKind::VipDown => {
-                    viewpoint == Viewpoint::Stale
-                        || seen.is_some()
-                        || recorded.get(key) == Some(&Severity::Critical)
+                    let is_observed = viewpoint == Viewpoint::Leader || knows_backends;
+                    !is_observed || seen.is_some() || recorded.get(key) == Some(&Severity::Critical)
                 }
                 _ => {
                     !knows_backends

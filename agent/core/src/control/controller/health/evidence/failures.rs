@@ -22,7 +22,7 @@ pub(super) const PROBE_AFTER: Duration = Duration::from_secs(1);
 /// A new owner has started its first checks and has the first reports within this time.
 const FIRST_RESULTS_WITHIN: Duration = Duration::from_secs(1);
 /// An older sign of a failure may have another cause, such as a port scan.
-const RELATED_WITHIN: Duration = Duration::from_secs(10);
+pub(super) const RELATED_WITHIN: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Failure {

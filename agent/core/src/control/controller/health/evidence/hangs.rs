@@ -251,8 +251,9 @@ impl Evidence {
             for other in placement::in_backend(facts, backend) {
                 let known = self.servers.get(&other.id);
                 let is_marked = known.is_some_and(|s| !s.unanswered.marks.is_empty());
+                let is_in_service = facts.is_up(other.id) && !facts.in_maintenance(other.id);
                 // A survivor's verdicts are not in `facts`.
-                if !is_marked && (facts.is_up(other.id) || self.gets_clients(other.id)) {
+                if !is_marked && (is_in_service || self.gets_clients(other.id)) {
                     found.push(other.id);
                 }
             }

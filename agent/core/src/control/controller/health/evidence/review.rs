@@ -1,7 +1,7 @@
 //! Keeps the evidence current: it follows the VIP, the routes and the agents' reports. A failed
 //! port is probed until it opens, so that no failure lasts merely because no client has tried again.
 
-use super::failures::PROBE_AFTER;
+use super::failures::{PROBE_AFTER, RELATED_WITHIN};
 use super::parts::{Effect, Part, announced_ports};
 use super::{Evidence, ServerHealth};
 use crate::base::id::ServerId;
@@ -64,9 +64,15 @@ impl Evidence {
         }
     }
 
-    /// Tests the servers that were failing when this node last had the VIP. Behind a firewall, a
-    /// check or a client would need several seconds to find that they still fail.
+    /// Tests the servers on which clients failed before a short lapse of the lease. Behind a
+    /// firewall, a check or a client would need several seconds to find that they still fail.
     fn probe_earlier_failures(&self, facts: &Facts, actions: &mut Vec<Action>) {
+        if self
+            .vip_lost_at
+            .is_none_or(|at| self.now > at + RELATED_WITHIN)
+        {
+            return;
+        }
         let failed = self
             .servers
             .iter()
