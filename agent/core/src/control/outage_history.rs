@@ -25,6 +25,7 @@ use crate::state::outage_history::{
 };
 use isolation::Isolation;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::time::Duration;
 
 pub const SAMPLE_EVERY: Duration = Duration::from_secs(1);
@@ -58,6 +59,8 @@ pub struct Observer {
     /// Why no owner has been known since `covered`. `None` if there was none before either.
     gap: Option<ServiceState>,
     findings: BTreeMap<Service, Finding>,
+    /// Each service's latest time without a server, as of the last sample.
+    server_gaps: BTreeMap<Service, Range<Instant>>,
     /// When the application of a floating IP stopped on this owner, until the next sample.
     application_stopped_at: Option<Instant>,
     is_application_failing: bool,
@@ -340,6 +343,7 @@ impl Observer {
 
     fn note_own_service(&mut self, sample: &Sample, from: ClockReading) -> ClockReading {
         let (now, before) = (sample.now, std::mem::take(&mut self.findings));
+        let known_gaps = std::mem::take(&mut self.server_gaps);
         let routes = Routes::from_facts(&sample.facts, &sample.overlay);
         for mut seen in sample.services(&routes, self.is_application_failing) {
             if let Some(since) = self.isolation.cut_off_since()
@@ -356,8 +360,16 @@ impl Observer {
             let finding = if is_repair { old } else { sampled };
             // Without an exact time, the middle of the interval has the smallest error.
             let middle = from.boot + (now.boot - from.boot) / 2;
-            let gap = seen.last_gap.filter(|gap| gap.end > from.boot);
-            let changed_at = seen.fails_since.or(gap.as_ref().map(|gap| gap.end));
+            let recovered_at = seen.last_gap.as_ref().map(|gap| gap.end);
+            let changed_at = seen
+                .fails_since
+                .or(recovered_at.filter(|at| *at > from.boot));
+            if let Some(gap) = &seen.last_gap {
+                self.server_gaps.insert(service.clone(), gap.clone());
+            }
+            let new_gap = seen
+                .last_gap
+                .filter(|gap| known_gaps.get(service) != Some(gap));
             let changed = now
                 .wall_at(changed_at.unwrap_or(middle))
                 .max(from.wall)
@@ -369,8 +381,8 @@ impl Observer {
                 if let Some(since) = seen.fails_since {
                     self.add(service, now.wall_at(since), changed, finding);
                 }
-                // A passive server can take over at that moment, so that no sample lacks a server.
-                if let Some(gap) = gap.filter(|gap| gap.end - gap.start >= GAP_MIN) {
+                // Another server can have returned by then, so that no sample lacks a server.
+                if let Some(gap) = new_gap.filter(|gap| gap.end - gap.start >= GAP_MIN) {
                     let missed = (Evidence::Owner, ServiceState::NoServer);
                     self.add(
                         service,
