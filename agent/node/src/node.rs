@@ -168,6 +168,7 @@ impl<R: Runtime> Node<R> {
         {
             return Err(StartError::OtherCluster(found));
         }
+        consensus.hold_elections();
         consensus.listen_at(settings.listen);
         consensus.attach_machine(self_check.clone());
         consensus.backlog.publish_to(view.clone());

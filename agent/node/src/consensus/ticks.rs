@@ -5,6 +5,7 @@
 //! | another voter | paused: this node does not campaign |
 //! | this node, as leader | paused: the driver sends heartbeats with the leases |
 //! | nobody, while the last leader has the first turn | paused |
+//! | nobody, while this node starts and remembers another leader | paused |
 //! | nobody, or a leader that is no longer a voter | running: some node has to campaign |
 //!
 //! A leader's election timer never runs. It would end a slow transfer after one election timeout,
@@ -21,6 +22,8 @@ use std::time::Duration;
 /// Schedules a leader's heartbeats while openraft's timer is paused.
 #[derive(Debug, Default)]
 pub struct Heartbeats {
+    /// The driver's first iteration, before which this node has answered no peer.
+    started_at: Option<Instant>,
     last: Instant,
     /// The deadline for the next heartbeat.
     latest: Option<Instant>,
@@ -63,12 +66,34 @@ impl<R: Runtime> Consensus<R> {
     ) -> bool {
         let (now, granted) = (self.env.clock.now(), self.granted_to());
         let paused = granted.is_some_and(|to| self.can_remain_leader(to));
-        self.enable_timers(!paused && !awaits_leader(now));
+        let started_at = *heartbeats.started_at.get_or_insert(now);
+        self.enable_timers(
+            !paused && !awaits_leader(now) && !self.listens_for_leader(now - started_at),
+        );
         if !paused || granted != Some(self.me) {
             heartbeats.latest = None;
             return false;
         }
         heartbeats.take_due(now, self.heartbeat)
+    }
+
+    /// Prevents elections until the driver runs. The first self-check can take longer than an election
+    /// timeout, and this node would depose a leader that it could not hear yet.
+    pub(crate) fn hold_elections(&self) {
+        self.raft.runtime_config().elect(false);
+    }
+
+    /// Whether the leader from before this node's start has yet to get the time that openraft
+    /// allows a silent leader.
+    fn listens_for_leader(&self, running_for: Duration) -> bool {
+        let config = self.raft.config();
+        let timeout =
+            Duration::from_millis(config.election_timeout_max + config.election_timeout_min);
+        if running_for >= timeout {
+            return false;
+        }
+        let leader = self.raft.metrics().borrow_watched().current_leader;
+        leader.is_some_and(|leader| leader != self.me && self.can_remain_leader(leader))
     }
 
     /// Sets only a switch that changes, because each call wakes openraft's core.
