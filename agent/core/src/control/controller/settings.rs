@@ -32,6 +32,11 @@ pub struct ControllerSettings {
 }
 
 impl ControllerSettings {
+    /// After this silence, a `Lease` or its reply has been missed.
+    pub(super) fn lease_overdue_after(&self) -> Duration {
+        self.lease_answered_every + self.lease_every
+    }
+
     /// The production settings. The lease is four fifths of the timeout and is renewed after a fifth
     /// of its length. When all nodes have replied, a short lease is renewed after up to two fifths,
     /// and still survives two lost messages in a row.

@@ -102,7 +102,10 @@ impl FirstTurn {
 
     pub fn next_ping(&self, cx: &Context<'_>, now: Instant) -> Option<Instant> {
         let (_, granted_at) = followed(cx, now)?;
-        Some(self.next_ping.max(granted_at + lease_overdue_after(cx)))
+        Some(
+            self.next_ping
+                .max(granted_at + cx.settings.lease_overdue_after()),
+        )
     }
 
     /// The time before which this node does not campaign. `None` unless it has been isolated.
@@ -125,7 +128,7 @@ impl FirstTurn {
 
     /// Whether a `Lease` and two pings have had no reply. That is known by the expiry of the grant.
     fn is_isolated(&self, cx: &Context<'_>, now: Instant) -> bool {
-        let limit = lease_overdue_after(cx) + REPLY_TIME.max(cx.settings.lease_every * 2);
+        let limit = cx.settings.lease_overdue_after() + REPLY_TIME.max(cx.settings.lease_every * 2);
         now >= self.contact_at + limit.min(cx.settings.failover_timeout)
     }
 }
@@ -142,8 +145,4 @@ fn followed(cx: &Context<'_>, now: Instant) -> Option<(NodeId, Instant)> {
 
 fn sessions_end_at(cx: &Context<'_>, granted_at: Instant) -> Instant {
     granted_at + cx.settings.lease + PAUSE_MAX
-}
-
-fn lease_overdue_after(cx: &Context<'_>) -> Duration {
-    cx.settings.lease_answered_every + cx.settings.lease_every
 }
