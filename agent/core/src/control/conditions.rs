@@ -65,8 +65,18 @@ pub struct Condition {
     pub text: String,
     /// The first failure, if the condition is reported only after it has lasted.
     pub began: Option<Timestamp>,
+    owner: VipOwner,
+}
+
+/// What a `vip-down` knows of the node that answers for the VIP.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum VipOwner {
+    /// A leader may still be listening for a survivor.
+    Unknown,
     /// This node is cut off from the segment, so it would not hear a survivor that serves.
-    is_uncertain: bool,
+    Inaudible,
+    /// It owns the VIP and cannot serve, so no wait for a survivor delays the alert.
+    Failing,
 }
 
 impl Condition {
@@ -77,7 +87,7 @@ impl Condition {
             severity,
             text,
             began: None,
-            is_uncertain: false,
+            owner: VipOwner::Unknown,
         }
     }
 
@@ -196,12 +206,10 @@ impl Situation<'_> {
         if self.owns && self.heard().any(|(_, report)| report.eligible) {
             text += ". This fault moves the virtual IPs at most once an hour; `ha-cli move-leader` moves them now";
         }
-        Some(Condition::new(
-            ConditionKind::VipDown,
-            "",
-            Severity::Critical,
-            text,
-        ))
+        Some(Condition {
+            owner: VipOwner::Failing,
+            ..Condition::new(ConditionKind::VipDown, "", Severity::Critical, text)
+        })
     }
 
     fn vip_down(&self) -> Option<Condition> {
@@ -249,12 +257,14 @@ impl Situation<'_> {
                 format!("no node owns the virtual IPs: {cause}")
             }
         };
-        Some(Condition::new(
-            ConditionKind::VipDown,
-            "",
-            Severity::Critical,
-            text,
-        ))
+        Some(Condition {
+            owner: if self.owns {
+                VipOwner::Failing
+            } else {
+                VipOwner::Unknown
+            },
+            ..Condition::new(ConditionKind::VipDown, "", Severity::Critical, text)
+        })
     }
 
     fn vip_unreachable(&self) -> Option<Condition> {

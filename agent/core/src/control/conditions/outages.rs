@@ -1,6 +1,6 @@
 //! The conditions of backends, ports and applications: by verdicts, or by what clients experience.
 
-use super::{Condition, ConditionKind, Situation};
+use super::{Condition, ConditionKind, Situation, VipOwner};
 use crate::base::time::Instant;
 use crate::control::availability::{Availability, CRITICAL_AFTER, subject_of_port};
 use crate::control::failover_report::ClockReading;
@@ -114,6 +114,7 @@ impl Situation<'_> {
         );
         Some(Condition {
             began: Some(self.now().wall_at(since)),
+            owner: VipOwner::Failing,
             ..Condition::new(ConditionKind::VipDown, "", Severity::Critical, text)
         })
     }

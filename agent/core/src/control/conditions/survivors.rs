@@ -1,6 +1,6 @@
 //! The conditions of a cluster with `on_quorum_loss = "serve"`.
 
-use super::{Condition, ConditionKind, Situation, warning_unless};
+use super::{Condition, ConditionKind, Situation, VipOwner, warning_unless};
 use crate::base::id::NodeId;
 use crate::base::time::Timestamp;
 use crate::base::units::ago;
@@ -80,7 +80,7 @@ impl Situation<'_> {
             self.own_cause()?
         );
         Some(Condition {
-            is_uncertain: true,
+            owner: VipOwner::Inaudible,
             ..Condition::new(ConditionKind::VipDown, "", Severity::Critical, text)
         })
     }

@@ -6,7 +6,7 @@
 mod boot;
 mod survivors;
 
-use super::{Condition, ConditionKind};
+use super::{Condition, ConditionKind, VipOwner};
 use crate::base::id::ServerId;
 use crate::base::time::{Instant, Timestamp, outlasting};
 use crate::control::availability::port_of_subject;
@@ -194,7 +194,7 @@ impl Tracker {
         conditions: Vec<Condition>,
     ) -> Vec<Change> {
         for mut condition in conditions {
-            if condition.is_uncertain && self.may_have_unheard_survivor(facts) {
+            if condition.owner == VipOwner::Inaudible && self.may_have_unheard_survivor(facts) {
                 condition.severity = Severity::Warning;
             }
             let key = (condition.kind, condition.subject.clone());
@@ -320,7 +320,7 @@ impl Tracker {
                 && match key.0 {
                     ConditionKind::QuorumLost | ConditionKind::LeftOut => false,
                     ConditionKind::VipDown if facts.survivors_possible() => {
-                        seen.condition.began.is_some()
+                        seen.condition.owner == VipOwner::Failing
                             || now >= seen.since + self.vip_down_delay(facts)
                     }
                     ConditionKind::PortDown
