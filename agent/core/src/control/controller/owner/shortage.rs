@@ -24,8 +24,12 @@ pub fn delays_handover(cx: &Context<'_>, now: Instant) -> bool {
     let Some(since) = began_as_leader(cx) else {
         return false;
     };
-    // The event may be lost, or the wall clock set, so each node also limits itself.
     let own = cx.leaders.last_shortage_handover();
+    // This node has led ever since, so that handover failed and moved nothing.
+    if let Some(failed_at) = own.filter(|at| *at > cx.led_since) {
+        return now < since.max(failed_at) + HAND_OVER_AFTER;
+    }
+    // The event may be lost, or the wall clock set, so each node also limits itself.
     now < since + HAND_OVER_AFTER
         || own.is_some_and(|at| now < at + HOLD_DOWN)
         || recent_owners(cx).next().is_some()
