@@ -112,9 +112,14 @@ fn has_brief_agent(site: &Site, at: u64, failed_at: u64) -> bool {
     })
 }
 
+/// The first survey begins with the next sample, and the sample after the second records the outage.
+fn isolation_noticed_after(site: &Site) -> u64 {
+    site.setup.bound(Cause::Failover) + 3 * SAMPLE_EVERY.as_millis() as u64
+}
+
 /// Whether the only voter was cut off at that time, and died before it had surveyed the segment twice.
 fn dies_before_survey(site: &Site, at: u64) -> bool {
-    let surveyed_at = at + site.setup.bound(Cause::Failover) + PRECISION;
+    let surveyed_at = at + isolation_noticed_after(site);
     site.with(|m| {
         m.machines.iter().any(|machine| {
             let mut troubles = machine.troubles_since(at);
@@ -129,8 +134,7 @@ fn dies_before_survey(site: &Site, at: u64) -> bool {
 
 /// Whether the only voter was cut off at that time, for less than its segment lease or two surveys.
 fn is_briefly_isolated(site: &Site, at: u64) -> bool {
-    // The first survey begins with the next sample.
-    let noticed_after = site.setup.bound(Cause::Failover) + 3 * SAMPLE_EVERY.as_millis() as u64;
+    let noticed_after = isolation_noticed_after(site);
     site.with(|m| {
         m.machines.iter().any(|machine| {
             let mut troubles = machine.troubles_since(at);
