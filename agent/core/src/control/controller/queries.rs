@@ -107,6 +107,15 @@ impl Controller {
     /// Whether the Raft library must not campaign, because the last leader has the first turn. Its
     /// timers are overdue on all followers by then, so it also waits for their turns.
     pub fn awaits_last_leader(&self, now: Instant) -> bool {
+        // The timers are also overdue if the leader's log has failed. A campaign between its
+        // `Release` and its transfer would split the vote.
+        let handover = self.leaders.last_handover();
+        if handover.is_some_and(|(at, term)| {
+            term == self.inputs.raft.term && now < at + self.inputs.settings.lease_every
+        }) && !self.inputs.leads()
+        {
+            return true;
+        }
         let end = self.first_turn.ends_at(&context_of!(self), now);
         end.is_some_and(|end| now < end + self.failover_timeout() / 2)
     }
