@@ -103,7 +103,10 @@ impl<R: Runtime> Consensus<R> {
             announced.open = Some(open.clone());
         }
         let result = self.await_jobs(&open, deadline).await;
-        let successor = |c: &Controller| c.holding().and(c.successor(Urgency::Planned));
+        let successor = |c: &Controller| {
+            let to = c.holding().and(c.successor(Urgency::Planned));
+            to.filter(|to| c.is_answering(*to))
+        };
         if result != Preparation::Cancelled
             && let Some(to @ Some(_)) = driver.ask(successor).await
         {

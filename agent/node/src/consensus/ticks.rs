@@ -25,14 +25,14 @@ pub struct Heartbeats {
     /// The driver's first iteration, before which this node has answered no peer.
     started_at: Option<Instant>,
     last: Instant,
-    /// The deadline for the next heartbeat.
+    /// The deadline for the next heartbeat, or the end of the wait after the start.
     latest: Option<Instant>,
     /// A `Lease` is sent in this driver iteration.
     with_lease: bool,
 }
 
 impl Heartbeats {
-    /// The deadline for calling [`Consensus::update_tick`], if a heartbeat depends on it.
+    /// The deadline for calling [`Consensus::update_tick`], if a timer depends on it.
     pub const fn latest(&self) -> Option<Instant> {
         self.latest
     }
@@ -67,11 +67,10 @@ impl<R: Runtime> Consensus<R> {
         let (now, granted) = (self.env.clock.now(), self.granted_to());
         let paused = granted.is_some_and(|to| self.can_remain_leader(to));
         let started_at = *heartbeats.started_at.get_or_insert(now);
-        self.enable_timers(
-            !paused && !awaits_leader(now) && !self.listens_for_leader(now - started_at),
-        );
+        let listens_until = self.listens_until(started_at, now);
+        self.enable_timers(!paused && !awaits_leader(now) && listens_until.is_none());
         if !paused || granted != Some(self.me) {
-            heartbeats.latest = None;
+            heartbeats.latest = listens_until;
             return false;
         }
         heartbeats.take_due(now, self.heartbeat)
@@ -83,17 +82,17 @@ impl<R: Runtime> Consensus<R> {
         self.raft.runtime_config().elect(false);
     }
 
-    /// Whether the leader from before this node's start has yet to get the time that openraft
-    /// allows a silent leader.
-    fn listens_for_leader(&self, running_for: Duration) -> bool {
+    /// The end of a starting node's wait for the leader that it remembers, if it is still waiting.
+    /// Openraft allows a silent leader at least as much time.
+    fn listens_until(&self, started_at: Instant, now: Instant) -> Option<Instant> {
         let config = self.raft.config();
-        let timeout =
-            Duration::from_millis(config.election_timeout_max + config.election_timeout_min);
-        if running_for >= timeout {
-            return false;
+        let end = started_at
+            + Duration::from_millis(config.election_timeout_max + config.election_timeout_min);
+        if now >= end {
+            return None;
         }
-        let leader = self.raft.metrics().borrow_watched().current_leader;
-        leader.is_some_and(|leader| leader != self.me && self.can_remain_leader(leader))
+        let leader = self.raft.metrics().borrow_watched().current_leader?;
+        (leader != self.me && self.can_remain_leader(leader)).then_some(end)
     }
 
     /// Sets only a switch that changes, because each call wakes openraft's core.

@@ -18,6 +18,7 @@ impl<'a> Situation<'a> {
     }
 
     /// A switch may filter the beacons, so they only explain an outage that the probes have found.
+    /// The alert still waits for a survivor, which may be serving on the right segment.
     pub(super) fn owner_off_segment(&self) -> Option<Condition> {
         let is_unreachable = matches!(self.probe, VipVerdict::Unreachable(_));
         let vip = self

@@ -326,6 +326,11 @@ impl Controller {
         successor::choose(&context_of!(self), urgency)
     }
 
+    /// Whether `node` has answered this leader's latest leases.
+    pub fn is_answering(&self, node: NodeId) -> bool {
+        successor::is_answering(&context_of!(self), node)
+    }
+
     /// Checks whether a user may move the VIP to `node`.
     ///
     /// # Errors

@@ -166,12 +166,7 @@ fn early_handover(cx: &Context<'_>, now: Instant) -> Option<(NodeId, HandoverRea
     };
     let to = successor::choose(cx, Urgency::Planned)?;
     let is_harmless = carry_over::may_move_first(&cx.facts.config) && carries_over(cx, to, &reason);
-    // A handover to a node that has just died stops the VIP until it times out.
-    let overdue_before = cx
-        .newest_lease()
-        .saturating_sub(cx.settings.lease_overdue_after());
-    let is_answering = cx.term.grants.heard(to) >= Some(overdue_before);
-    (is_harmless && is_answering && !successor::may_lack_beacon(cx, now, to))
+    (is_harmless && successor::is_answering(cx, to) && !successor::may_lack_beacon(cx, now, to))
         .then_some((to, reason))
 }
 

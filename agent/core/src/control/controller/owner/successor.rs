@@ -87,6 +87,15 @@ pub fn may_lack_beacon(cx: &Context<'_>, now: Instant, to: NodeId) -> bool {
     cx.survival.is_possible() && (has_just_returned || cx.survival.is_newly_elected(now))
 }
 
+/// Whether `to` has missed no `Lease`. A handover to a node that has just died stops the VIP until
+/// it times out, so a move that can wait does.
+pub fn is_answering(cx: &Context<'_>, to: NodeId) -> bool {
+    let overdue_before = cx
+        .newest_lease()
+        .saturating_sub(cx.settings.lease_overdue_after());
+    cx.term.grants.heard(to) >= Some(overdue_before)
+}
+
 /// Checks whether a user may move the VIP to `node`.
 pub fn may_take_over(cx: &Context<'_>, node: NodeId) -> Result<(), TakeoverRefusal> {
     let name = cx.facts.node_name(node);
