@@ -17,6 +17,7 @@ use crate::state::events::condition::{ConditionKind, ConditionNote};
 use crate::state::events::rating::{Rated, rated};
 use crate::state::events::typed::TypedEvent;
 use crate::state::notify::{AuditHead, DeliveryClaim, DeliveryCursor, Lane, LaneKey, NotifyStep};
+use crate::state::placement;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -138,22 +139,33 @@ impl<'a> LaneView<'a> {
     }
 
     /// A limit that the user chose may protect a paid gateway, so only the default one makes
-    /// exceptions for servers and drills.
+    /// exceptions for new problems and drills.
     fn has_default_rate(&self) -> bool {
         self.rate() == Some(NotifyChannel::DEFAULT_RATE_LIMIT)
     }
 
-    /// Whether `pending` has the first failure of a server in this period of the rate limit. The
-    /// answer comes from the event log, so a new leader grants no second exception.
-    fn has_first_failure(&self, pending: &[Rated<'_>]) -> bool {
-        let cursor = self.cursor;
-        let sent = rated(self.m.facts)
-            .filter(|r| r.event.seq <= cursor.up_to && r.event.at >= cursor.counted_since);
-        let reported: BTreeSet<_> = sent.filter_map(|r| server_failure(&r)).collect();
-        pending
-            .iter()
-            .filter_map(server_failure)
-            .any(|failure| !reported.contains(&failure))
+    /// Whether `pending` has a warning that the channel has not received in this period of the rate
+    /// limit. The answer comes from the event log, so a new leader takes no repeat for news.
+    fn has_new_problem(&self, pending: &[Rated<'_>]) -> bool {
+        let facts = self.m.facts;
+        let mut reported: BTreeSet<ProblemKey> = BTreeSet::new();
+        for r in rated(facts) {
+            if r.event.at < self.cursor.counted_since || !r.is_wanted_by(self.notify) {
+                continue;
+            }
+            // A server that fails on a running machine has another problem than that machine's reboot.
+            let absence = r.change.filter(|c| c.kind == ConditionKind::NodeDown);
+            if let Some(node) = absence.and_then(|c| facts.member_named(c.subject)) {
+                let servers =
+                    BTreeSet::from_iter(placement::on_node(facts, node.id).map(|p| p.name()));
+                reported.retain(|key| !servers.contains(&key.subject));
+            }
+            if r.event.seq <= self.cursor.up_to {
+                reported.extend(ProblemKey::of(&r));
+            }
+        }
+        let mut problems = pending.iter().filter_map(ProblemKey::of);
+        problems.any(|key| !reported.contains(&key))
     }
 
     /// The rule that is in force, whether or not any event waits.
@@ -181,7 +193,7 @@ impl<'a> LaneView<'a> {
         let rule = self.rule()?;
         let is_exempt = matches!(rule, Restriction::RateLimit(_))
             && (pending.iter().any(is_loss)
-                || (self.has_default_rate() && self.has_first_failure(pending)));
+                || (self.has_default_rate() && self.has_new_problem(pending)));
         (!is_exempt).then_some(rule)
     }
 
@@ -283,11 +295,28 @@ impl<'a> LaneView<'a> {
     }
 }
 
-/// The server whose unplanned failure the event reports, and whether a drill was running. A failure
-/// in a drill must not use up the exception for a real one.
-fn server_failure(r: &Rated<'_>) -> Option<(String, bool)> {
-    let change = r.change.filter(|c| c.kind == ConditionKind::ServerDown)?;
-    (r.severity >= Severity::Warning).then(|| (change.subject.to_owned(), r.is_during_drill))
+/// Two warnings with the same key repeat each other.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct ProblemKey {
+    kind: String,
+    /// Empty unless the warning begins a condition.
+    subject: String,
+    /// A failure in a drill must not make a real one a repeat.
+    is_during_drill: bool,
+}
+
+impl ProblemKey {
+    fn of(r: &Rated<'_>) -> Option<ProblemKey> {
+        let (kind, subject) = match r.change {
+            Some(change) => (change.kind.word(), change.subject),
+            None => (r.event.what.kind(), ""),
+        };
+        (r.severity >= Severity::Warning).then(|| ProblemKey {
+            kind: kind.to_owned(),
+            subject: subject.to_owned(),
+            is_during_drill: r.is_during_drill,
+        })
+    }
 }
 
 /// The progress of an event that overtakes the claimed message.

@@ -6,7 +6,7 @@ use crate::control::notify::channel::{GIVE_UP_AFTER, LOGIN_PAUSE};
 use crate::control::notify::deferred::DEFERRED_MAX;
 use crate::state::events::condition::ConditionNote;
 use crate::state::trust::TrustCommand;
-use crate::testing::vip_owner;
+use crate::testing::{backend, server, vip_owner};
 use std::sync::Arc;
 
 fn by_default() -> NotifyChannel {
@@ -583,7 +583,7 @@ impl World {
 }
 
 #[test]
-fn the_default_limit_passes_only_the_first_failure_of_each_server() {
+fn the_default_limit_holds_the_repeated_failures_of_a_server() {
     let mut world = World::with_default_limit();
     assert_eq!(world.flap("b/1", 5), 10);
     assert_eq!(world.held(), None, "nothing waits yet");
@@ -617,4 +617,41 @@ fn a_drill_spends_neither_the_limit_nor_the_first_failure() {
     world.event(EventKind::LockReturned);
     assert_eq!(world.flap("b/1", 6), 8);
     assert_eq!(world.flap("b/2", 2), 1);
+}
+
+#[test]
+fn the_default_limit_passes_each_new_warning_once() {
+    let mut world = World::with_default_limit();
+    assert_eq!(world.flap("b/1", 6), 10);
+    for messages in [1, 0] {
+        for kind in [ConditionKind::ServerHung, ConditionKind::DiskFault] {
+            world.event(condition(kind, Severity::Warning, false));
+            assert_eq!(world.counts(5).len(), messages, "{kind:?}");
+        }
+        world.note("dns");
+        assert_eq!(world.counts(5).len(), messages);
+    }
+}
+
+#[test]
+fn a_failure_after_a_reboot_is_a_new_problem() {
+    let mut world = World::with_default_limit();
+    let notifies = world.state.facts.config.notifies.clone();
+    assert!(world.apply(configure(ClusterConfig {
+        notifies,
+        ..config(vec![backend("b", vec![server(1)])])
+    })));
+    assert_eq!(world.flap("b/s1", 6), 10);
+    for has_ended in [false, true] {
+        let note = ConditionNote {
+            kind: ConditionKind::NodeDown,
+            subject: "node-1",
+            severity: Severity::Warning,
+            has_ended,
+            text: "text",
+        };
+        world.event(note.to_event());
+    }
+    assert_eq!(world.counts(5).len(), 1);
+    assert_eq!(world.flap("b/s1", 3), 1);
 }
