@@ -133,6 +133,11 @@ impl Refusal {
         }
     }
 
+    /// Whether a controller gives this answer only to the right password, and so counts no failure.
+    pub const fn proves_password(self) -> bool {
+        matches!(self, Self::PasswordExpired | Self::AccountExpired)
+    }
+
     /// Whether the typed name is known to be an account, and so not a misplaced password.
     pub const fn confirms_account(self) -> bool {
         !matches!(

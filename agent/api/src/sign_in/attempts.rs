@@ -39,6 +39,7 @@ impl Attempts {
         let attempt = pb::DirectoryAttempt {
             account: self.digest(name),
             id,
+            spelling: self.spelling(name),
             ..Default::default()
         };
         if self.receive(&attempt).is_err() {
@@ -53,12 +54,28 @@ impl Attempts {
 
     /// Takes back an attempt that did not fail. From now on, the `aliases` share one count.
     pub(super) fn withdraw(self: &Arc<Self>, name: &str, id: u64, aliases: &[&str]) {
-        let attempt = pb::DirectoryAttempt {
+        self.settle(self.withdrawal(name, id, aliases));
+    }
+
+    /// Also ends the earlier failures that were typed with exactly this name.
+    pub(super) fn succeed(self: &Arc<Self>, name: &str, id: u64, aliases: &[&str]) {
+        self.settle(pb::DirectoryAttempt {
+            spelling: self.spelling(name),
+            ..self.withdrawal(name, id, aliases)
+        });
+    }
+
+    fn withdrawal(&self, name: &str, id: u64, aliases: &[&str]) -> pb::DirectoryAttempt {
+        pb::DirectoryAttempt {
             account: self.digest(name),
             id,
             withdraw: true,
             aliases: aliases.iter().map(|alias| self.digest(alias)).collect(),
-        };
+            spelling: Vec::new(),
+        }
+    }
+
+    fn settle(self: &Arc<Self>, attempt: pb::DirectoryAttempt) {
         self.receive(&attempt).ok();
         let this = self.clone();
         let sending = async move {
@@ -75,11 +92,15 @@ impl Attempts {
         let parse = |bytes: &Vec<u8>| bytes.as_slice().try_into().ok().map(Digest);
         let account = parse(&attempt.account)
             .ok_or_else(|| RequestError::invalid_argument("invalid account: expected 32 bytes"))?;
+        let spelling = parse(&attempt.spelling);
         let mut throttle = lock(&self.throttle);
         if attempt.withdraw {
+            if let Some(spelling) = spelling {
+                throttle.clear(spelling, attempt.id);
+            }
             throttle.withdraw(account, attempt.id);
             throttle.link(&Vec::from_iter(attempt.aliases.iter().filter_map(parse)));
-        } else if !throttle.begin(self.cx.env.clock.now(), account, attempt.id) {
+        } else if !throttle.begin(self.cx.env.clock.now(), account, spelling, attempt.id) {
             return Err(RequestError::resource_exhausted("too many failed sign-ins"));
         }
         Ok(())
@@ -104,6 +125,14 @@ impl Attempts {
         !replies
             .iter()
             .any(|reply| reply.as_ref().is_err_and(MemberError::is_over_limit))
+    }
+
+    fn spelling(&self, name: &str) -> Vec<u8> {
+        let live = self.cx.trust.live();
+        live.keyring
+            .seal
+            .hash("directory, spelling", name.as_bytes())
+            .to_vec()
     }
 
     /// The digest is keyed, because the name may be a password in the wrong field.

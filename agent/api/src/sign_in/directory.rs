@@ -230,14 +230,23 @@ impl DirectorySignIns {
                     let user = user_name(&account, settings);
                     let mut aliases = vec![user.as_str()];
                     aliases.extend(account.principal_name.as_deref());
-                    self.attempts.withdraw(&name, id, &aliases);
+                    match purpose {
+                        Purpose::SignIn => self.attempts.succeed(&name, id, &aliases),
+                        // Unsaved settings may name another domain than the one with the failures.
+                        Purpose::Test => self.attempts.withdraw(&name, id, &aliases),
+                    }
                     if purpose == Purpose::Test || settings.role_of(&account.groups).is_some() {
                         let skipped = connection.skipped;
                         return Ok(Bound { account, skipped });
                     }
                     Reason::Unmapped(user)
                 }
-                Err(SignInError::Refused(refusal)) => Reason::Refused(refusal),
+                Err(SignInError::Refused(refusal)) => {
+                    if refusal.proves_password() {
+                        self.attempts.withdraw(&name, id, &[]);
+                    }
+                    Reason::Refused(refusal)
+                }
                 // The attempt still counts, because the controller may have counted it.
                 Err(SignInError::Failed(failure)) => Reason::Interrupted(failure),
                 Err(SignInError::Unreadable(failure)) => {

@@ -24,6 +24,8 @@ const ALIASES_MAX: usize = 1024;
 struct Attempt {
     at: Instant,
     account: Digest,
+    /// The name exactly as typed. A node before 0.7 sends none.
+    spelling: Option<Digest>,
     id: u64,
 }
 
@@ -37,7 +39,13 @@ pub struct DirectoryThrottle {
 
 impl DirectoryThrottle {
     /// Returns whether the attempt is admitted. It counts as a failure until it is withdrawn.
-    pub fn begin(&mut self, now: Instant, account: Digest, id: u64) -> bool {
+    pub fn begin(
+        &mut self,
+        now: Instant,
+        account: Digest,
+        spelling: Option<Digest>,
+        id: u64,
+    ) -> bool {
         let expired = self
             .attempts
             .partition_point(|a| now.saturating_since(a.at) >= RETENTION);
@@ -64,13 +72,23 @@ impl DirectoryThrottle {
         self.attempts.push_back(Attempt {
             at: now,
             account,
+            spelling,
             id,
         });
         true
     }
 
-    /// Forgets an attempt that succeeded or sent no password. Earlier failures remain, because
-    /// they may belong to another account with a similar name.
+    /// Forgets the failures before the successful attempt `id`, as the domain does. Those with
+    /// another spelling remain, because they may belong to another account.
+    pub fn clear(&mut self, spelling: Digest, id: u64) {
+        let mut is_earlier = self.attempts.iter().any(|a| a.id == id);
+        self.attempts.retain(|a| {
+            is_earlier &= a.id != id;
+            !(is_earlier && a.spelling == Some(spelling))
+        });
+    }
+
+    /// Forgets an attempt that had the right password or sent none.
     pub fn withdraw(&mut self, account: Digest, id: u64) {
         self.attempts.retain(|a| a.id != id || a.account != account);
     }
@@ -103,15 +121,15 @@ mod tests {
         assert!(
             [1, 2, 2, 3]
                 .iter()
-                .all(|id| throttle.begin(START, ALICE, *id))
+                .all(|id| throttle.begin(START, ALICE, None, *id))
         );
-        assert!(!throttle.begin(START, ALICE, 4));
+        assert!(!throttle.begin(START, ALICE, None, 4));
         throttle.withdraw(ALICE, 3);
-        assert!(throttle.begin(START, ALICE, 5));
-        assert!(throttle.begin(START, OTHER, 6));
+        assert!(throttle.begin(START, ALICE, None, 5));
+        assert!(throttle.begin(START, OTHER, None, 6));
         throttle.link(&[ALICE, OTHER]);
-        assert!(!throttle.begin(START + WINDOW / 2, OTHER, 7));
-        assert!((8..11).all(|id| throttle.begin(START + WINDOW, ALICE, id)));
+        assert!(!throttle.begin(START + WINDOW / 2, OTHER, None, 7));
+        assert!((8..11).all(|id| throttle.begin(START + WINDOW, ALICE, None, id)));
     }
 
     #[test]
@@ -119,7 +137,12 @@ mod tests {
         let mut throttle = DirectoryThrottle::default();
         let mut minutes = vec![0, 29, 58, 61, 88, 89, 90, 91, 92];
         minutes.retain(|&minute| {
-            throttle.begin(START + Duration::from_secs(60 * minute), ALICE, minute)
+            throttle.begin(
+                START + Duration::from_secs(60 * minute),
+                ALICE,
+                None,
+                minute,
+            )
         });
         assert_eq!(minutes, [0, 29, 58, 89, 90, 91]);
     }
@@ -127,14 +150,15 @@ mod tests {
     #[test]
     fn a_flood_resets_no_count() {
         let mut throttle = DirectoryThrottle::default();
-        assert!((1..=3).all(|id| throttle.begin(START, ALICE, id)));
+        assert!((1..=3).all(|id| throttle.begin(START, ALICE, None, id)));
         throttle.attempts.resize_with(ATTEMPTS_MAX, || Attempt {
             at: START,
             account: Digest::default(),
+            spelling: None,
             id: 0,
         });
-        assert!(!throttle.begin(START, OTHER, 4));
-        assert!(!throttle.begin(START, ALICE, 5));
-        assert!(throttle.begin(START + RETENTION, OTHER, 6));
+        assert!(!throttle.begin(START, OTHER, None, 4));
+        assert!(!throttle.begin(START, ALICE, None, 5));
+        assert!(throttle.begin(START + RETENTION, OTHER, None, 6));
     }
 }

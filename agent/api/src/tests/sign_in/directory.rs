@@ -66,6 +66,7 @@ impl Domain {
             .trim_end_matches("@example.test");
         let groups = match name {
             "dora" => return Err(SignInError::Refused(Refusal::Disabled)),
+            "eric" => return Err(SignInError::Refused(Refusal::PasswordExpired)),
             "nora" => Vec::new(),
             _ => vec![Sid(GROUP.to_owned())],
         };
@@ -296,4 +297,31 @@ async fn a_forwarded_request_needs_no_stored_user() {
     client.users(pb::UsersRequest::default()).await.unwrap();
     let history = client.journal(pb::JournalRequest::default()).await;
     assert_eq!(history.unwrap_err().code(), Code::PermissionDenied);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_expired_password_uses_up_no_attempt() {
+    let (cluster, domain) = start().await;
+    for node in [1, 2, 3, 1, 2] {
+        assert_eq!(
+            attempt(&cluster, node, "eric@example.test", PASSWORD).await,
+            401
+        );
+    }
+    assert_eq!(domain.binds.load(SeqCst), 5);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sign_in_clears_only_the_failures_of_its_own_spelling() {
+    let (cluster, _domain) = start().await;
+    for (mistyped_as, last_status) in [("ann@example.test", 303), ("a.nn@example.test", 401)] {
+        for (node, status) in [(1, 303), (2, 303), (3, last_status)] {
+            assert_eq!(attempt(&cluster, node, mistyped_as, "wrong").await, 401);
+            assert_eq!(
+                attempt(&cluster, node, "ann@example.test", PASSWORD).await,
+                status
+            );
+            sleep(SETTLE).await;
+        }
+    }
 }
