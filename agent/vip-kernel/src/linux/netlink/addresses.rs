@@ -187,7 +187,13 @@ pub(crate) fn put(
     // With a preferred lifetime of zero, the VIP is never the source of the node's own traffic.
     let mut cache = [0; 16];
     cache[4..8].copy_from_slice(&u32::to_ne_bytes(valid));
-    let flags = IFA_F_NODAD | IFA_F_NOPREFIXROUTE;
+    // From release 10, FRR does not redistribute an address with `noprefixroute`. The kernel adds
+    // no prefix route for an IPv4 /32 in any case.
+    let flags = if address.is_ipv4() {
+        IFA_F_NODAD
+    } else {
+        IFA_F_NODAD | IFA_F_NOPREFIXROUTE
+    };
     netlink.request(
         RTM_NEWADDR,
         NLM_F_CREATE | NLM_F_REPLACE,
