@@ -18,7 +18,7 @@ impl Grouping<'_> {
         fault.route.map(|_| words(
             format!("The route or the outer balancer does not bring the virtual IP to {owner}{scope}."),
             effect,
-            format!("Check the route or the balancer, and the firewall on {owner}. If the route still leads to another running node, move the virtual IP there."),
+            format!("Check the route or the balancer, and the firewall on {owner}. If the route still leads to another running node, move the virtual IP there. The router must send no ICMP redirects."),
         ))
     }
 
