@@ -121,8 +121,7 @@ const COOKIES: &str = "cookie persistence is not supported";
 pub(super) const DOWN_SERVERS: &str = "sending clients to servers that are down is not supported";
 pub(super) const DOWN_REMEDY: &str = "remove the line if such clients may move to another server";
 const MONITOR: &str = "frontends cannot answer monitoring requests";
-pub(super) const MONITOR_REMEDY: &str =
-    "monitor /health on the agent's `web` listener (docs/reference/http-api.md)";
+pub(super) const MONITOR_REMEDY: &str = "monitor /check on the agent's `web` listener, which answers 503 in an outage (docs/reference/http-api.md)";
 const ANY_DESTINATION: &str =
     "forwarding to a destination that the client chooses is not supported";
 const LIST_SERVERS: &str = "list the servers explicitly";

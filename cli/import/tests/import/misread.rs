@@ -368,3 +368,17 @@ fn no_further_word_is_overlooked() {
     }
     assert!(tried > 300, "{tried} lines");
 }
+
+#[test]
+fn an_outage_monitor_is_pointed_to_the_path_that_fails_in_an_outage() {
+    let page = "frontend page\n bind *:9000\n mode http\n monitor-uri /alive\n";
+    let found = of(&[page, &service("mode tcp", "")].concat());
+    assert!(
+        found
+            .findings
+            .iter()
+            .any(|f| f.remedy.contains("monitor /check")),
+        "{:#?}",
+        found.findings
+    );
+}
