@@ -469,3 +469,21 @@ fn a_standby_is_silent_even_with_a_manually_added_vip() {
         "no advertisement: {neighbours}"
     );
 }
+
+/// FRR 10 does not redistribute an address with `noprefixroute`.
+#[test]
+#[ignore = "end-to-end test: use tests/run"]
+fn an_ipv4_vip_has_neither_a_prefix_route_nor_the_flag_against_one() {
+    let Some(net) = Net::new() else { return };
+    let _vipd = Vipd::start(&net, "a", "auto", 240, &[V4, V6]);
+    for probe in &probe_all(&net) {
+        probe.wait_answer();
+    }
+    let address = net.sh("a", &format!("ip addr show to {V4}"));
+    assert!(
+        address.contains(V4) && !address.contains("noprefixroute"),
+        "{address}"
+    );
+    let routes = net.sh("a", "ip route");
+    assert!(!routes.contains(V4), "{routes}");
+}
