@@ -386,6 +386,7 @@ fn a_lasting_failure_of_the_application_does_not_wait_for_a_failover() {
         let wall = site.wall();
         let outage = Condition {
             began: Some(wall),
+            owner: crate::control::conditions::VipOwner::Failing,
             ..Condition::new(ConditionKind::VipDown, "", Critical, String::new())
         };
         let announced = [0, 1000, 2000].map(|ms| {
