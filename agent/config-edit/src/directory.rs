@@ -54,10 +54,10 @@ pub(crate) fn form(draft: &Draft) -> EditForm {
             .required(true),
         Field::new("ca", "CA certificate (optional)", Input::Certificates)
             .value(ca.unwrap_or_default())
-            .help("The root CA of the controllers' certificates, as Base-64 encoded X.509. The cluster trusts it only for this sign-in. If this is empty, each node uses the CAs that its operating system trusts.")
+            .help("The CA that issued the controllers' certificates, as a .cer, .pem or .p7b file. The cluster trusts it only for this sign-in. If this is empty, each node uses the CAs that its operating system trusts.")
             .keys(&["directory.ca"]),
         groups("admin", "Admin groups")
-            .help("Names of security groups, without the domain and separated by commas. Nested groups count, and the highest role wins."),
+            .help("Names of the domain's security groups, separated by commas. Nested groups count, and the highest role wins."),
         groups("operator", "Operator groups"),
         groups("viewer", "Viewer groups"),
         groups(HISTORY, "Groups that may read the connection history")

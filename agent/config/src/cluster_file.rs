@@ -36,6 +36,7 @@ use backend::{BACKENDS_MAX, RawBackend};
 use cluster::RawClusterTable;
 use consistency_check::{CONSISTENCY_CHECKS_MAX, RawConsistencyCheck};
 use directory::RawDirectory;
+pub(crate) use directory::warn_of_damaged_ca;
 use frontend::{FRONTENDS_MAX, LISTENERS_MAX, RawFrontend};
 pub(crate) use frontend::{RawPorts, port_range};
 use group::{GROUPS_MAX, RawGroup};

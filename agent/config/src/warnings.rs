@@ -2,7 +2,7 @@
 
 use crate::address_faults::MISTYPED;
 use crate::agent_file::{AgentConfig, RawAgent};
-use crate::cluster_file::{RawCluster, warn_of_direct_size};
+use crate::cluster_file::{RawCluster, warn_of_damaged_ca, warn_of_direct_size};
 use crate::document::{Leaf, leaves};
 use crate::garbled;
 use crate::mistakes::{BACKSLASH_REMEDY, has_escaped_path};
@@ -76,6 +76,7 @@ fn warnings<Raw: DeserializeOwned>(file: &str, text: &str, known: &NodeNames<'_>
     warn_of_misread_strings(&mut checker, &leaves);
     warn_of_other_case(&mut checker, &leaves, LABEL_KEYS, &known.labels);
     warn_of_other_case(&mut checker, &leaves, NODE_KEYS, &known.nodes);
+    warn_of_damaged_ca(&mut checker, &leaves);
     // Most files do not use direct mode, and need not be parsed again.
     if leaves.iter().any(|l| l.value == ForwardMode::Direct.word()) {
         warn_of_direct_size(&mut checker, text);

@@ -8,7 +8,6 @@ pub mod limiter;
 pub mod list;
 pub mod network;
 pub mod network_map;
-pub mod pem;
 pub mod sync;
 pub mod text;
 pub mod time;

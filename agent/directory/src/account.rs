@@ -64,8 +64,7 @@ impl Connection {
         }
     }
 
-    /// The connection's token has the SIDs of the bound account and all its groups. The only user
-    /// among them is that account, so the typed name never enters a filter.
+    /// Asks the controller whom it has authenticated, so the typed name never enters a filter.
     async fn read_account(&self, group_names: &[String]) -> Result<Option<Account>, Problem> {
         let root = search::root(&self.ldap, "tokenGroups").await?;
         let token = root.values("tokenGroups");
@@ -79,7 +78,12 @@ impl Connection {
         if any_sid.is_empty() {
             return Ok(None);
         }
-        let Some(user) = self.find(&format!("(&{IS_USER}(|{any_sid}))")).await? else {
+        // Samba lists the account's own SID among the groups, and names it nowhere else.
+        let user = match self.find(&format!("(&{IS_USER}(|{any_sid}))")).await? {
+            Some(user) => Some(user),
+            None => self.bound_principal().await?,
+        };
+        let Some(user) = user else {
             return Ok(None);
         };
         let sid = user.sid().ok_or(Problem::InvalidResponse)?;
@@ -96,10 +100,52 @@ impl Connection {
         }))
     }
 
+    /// Windows names the bound account as `DOMAIN\user` or by its SID (MS-ADTS, 3.1.1.3.2.38).
+    async fn bound_principal(&self) -> Result<Option<Entry>, Problem> {
+        let Some(name) = search::root_text(&self.ldap, "msDS-PrincipalName").await? else {
+            return Ok(None);
+        };
+        match Sid::parse(&name) {
+            Some(sid) => self.find(&format!("(&{IS_USER}(objectSid={sid}))")).await,
+            None if name.contains('\\') => self.find_named(IS_USER, &name).await,
+            None => Ok(None),
+        }
+    }
+
     async fn group_sid(&self, name: &str) -> Result<Option<Sid>, Problem> {
+        let group = self.find_named(IS_SECURITY_GROUP, name).await?;
+        Ok(group.and_then(|group| group.sid()))
+    }
+
+    /// Finds `name` or `DOMAIN\name` among the entries that match the filter `kind`.
+    async fn find_named(&self, kind: &str, name: &str) -> Result<Option<Entry>, Problem> {
+        let name = match name.split_once('\\') {
+            None => name,
+            Some((domain, name)) if self.has_netbios_name(domain).await? => name,
+            // Another domain's account must not be mistaken for its namesake in this one.
+            Some(_) => return Ok(None),
+        };
         let name = ldap_escape(name);
-        let filter = format!("(&{IS_SECURITY_GROUP}(sAMAccountName={name}))");
-        Ok(self.find(&filter).await?.and_then(|group| group.sid()))
+        self.find(&format!("(&{kind}(sAMAccountName={name}))"))
+            .await
+    }
+
+    /// A domain's NetBIOS name need not resemble its DNS name, so this reads the forest's list.
+    async fn has_netbios_name(&self, name: &str) -> Result<bool, Problem> {
+        let configuration = search::root_text(&self.ldap, "configurationNamingContext").await?;
+        let configuration = configuration.ok_or(Problem::InvalidResponse)?;
+        let partitions = format!("CN=Partitions,{configuration}");
+        let filter = format!("(nCName={})", ldap_escape(&self.base));
+        let entry = search::one(
+            &self.ldap,
+            &partitions,
+            Scope::OneLevel,
+            &filter,
+            &["nETBIOSName"],
+        )
+        .await?;
+        let own = entry.and_then(|entry| entry.text("nETBIOSName"));
+        Ok(own.is_some_and(|own| own.eq_ignore_ascii_case(name)))
     }
 
     async fn find(&self, filter: &str) -> Result<Option<Entry>, Problem> {

@@ -24,8 +24,6 @@ const HEAD_START: Duration = Duration::from_secs(1);
 /// A connection on which no password has been sent yet.
 pub struct Connection {
     pub server: String,
-    /// The controllers before `server`, which failed or were slower.
-    pub skipped: Vec<Failure>,
     pub(crate) ldap: Ldap,
     /// The distinguished name of the controller's domain.
     pub(crate) base: String,
@@ -37,7 +35,10 @@ pub struct Connection {
 pub async fn connect(directory: &Directory) -> Result<Connection, Unavailable> {
     let servers = &directory.servers;
     let attempts = Vec::from_iter(servers.iter().map(|server| open(server, directory).boxed()));
-    let (connection, problems) = first_success(attempts).await;
+    let problems = match first_success(attempts).await {
+        Ok(connection) => return Ok(connection),
+        Err(problems) => problems,
+    };
     let failures = servers
         .iter()
         .zip(problems)
@@ -45,14 +46,7 @@ pub async fn connect(directory: &Directory) -> Result<Connection, Unavailable> {
             server: server.to_string(),
             problem,
         });
-    let skipped = failures.collect();
-    match connection {
-        Some(connection) => Ok(Connection {
-            skipped,
-            ..connection
-        }),
-        None => Err(Unavailable(skipped)),
-    }
+    Err(Unavailable(failures.collect()))
 }
 
 /// Connects as for a sign-in, and returns the controller's verified certificate.
@@ -74,9 +68,9 @@ pub(crate) async fn guarded<T>(within: Duration, work: Attempt<'_, T>) -> Result
     outcome.unwrap_or(Err(Problem::InvalidResponse))
 }
 
-/// Starts the next attempt after each failure or [`HEAD_START`]. Returns the first success, and the
-/// problems of the attempts before it.
-async fn first_success<T>(attempts: Vec<Attempt<'_, T>>) -> (Option<T>, Vec<Problem>) {
+/// Starts the next attempt after each failure or [`HEAD_START`]. Returns the first success, or the
+/// problem of each attempt.
+async fn first_success<T>(attempts: Vec<Attempt<'_, T>>) -> Result<T, Vec<Problem>> {
     let mut problems = vec![Problem::TimedOut; attempts.len()];
     let mut waiting = attempts.into_iter().enumerate();
     let mut running = FuturesUnordered::new();
@@ -85,12 +79,9 @@ async fn first_success<T>(attempts: Vec<Attempt<'_, T>>) -> (Option<T>, Vec<Prob
             running.push(async move { (index, attempt.await) });
         }
         match timeout(HEAD_START, running.next()).await {
-            Ok(Some((index, Ok(success)))) => {
-                problems.truncate(index);
-                return (Some(success), problems);
-            }
+            Ok(Some((_, Ok(success)))) => return Ok(success),
             Ok(Some((index, Err(problem)))) => problems[index] = problem,
-            Ok(None) => return (None, problems),
+            Ok(None) => return Err(problems),
             Err(_still_running) => {}
         }
     }
@@ -108,8 +99,9 @@ async fn open(server: &DomainController, directory: &Directory) -> Result<Connec
     let attempts =
         Vec::from_iter(addresses.map(|ip| open_address(server, ip, &directory.ca).boxed()));
     let work = async move {
-        let (connection, mut problems) = first_success(attempts).await;
-        connection.ok_or_else(|| problems.remove(0))
+        first_success(attempts)
+            .await
+            .map_err(|mut problems| problems.remove(0))
     };
     let connection = guarded(CONNECT_WITHIN, work.boxed()).await?;
     // Another domain's controller must neither see the passwords nor vouch for the users.
@@ -149,13 +141,10 @@ async fn open_address(
     let mut driver = JoinSet::new();
     driver.spawn(socket.drive());
     // This read needs no bind, so it exposes a hanging controller while another can still be tried.
-    let root = search::root(&ldap, "defaultNamingContext").await?;
+    let base = search::root_text(&ldap, "defaultNamingContext").await?;
     Ok(Connection {
         server: server.to_string(),
-        skipped: Vec::new(),
-        base: root
-            .text("defaultNamingContext")
-            .ok_or(Problem::InvalidResponse)?,
+        base: base.ok_or(Problem::InvalidResponse)?,
         ldap,
         _driver: driver,
     })

@@ -1,8 +1,8 @@
 //! Why a domain controller cannot be used, and why it refuses an account.
 
+use ha_certificates::{CertificateFault, Client};
 use ha_core::base::text::{abbreviated, printable};
 use ldap3::LdapError;
-use rustls::CertificateError;
 use std::fmt::{self, Display};
 use thiserror::Error;
 
@@ -14,11 +14,8 @@ const TEXT_MAX: usize = 160;
 pub enum Problem {
     #[error("timed out")]
     TimedOut,
-    #[error("certificate is not trusted: add its CA to the Active Directory settings")]
-    Untrusted,
-    /// A fault that no other CA would correct, with its remedy.
-    #[error("certificate {0}")]
-    Certificate(&'static str),
+    #[error("{}", .0.explain(Client::Directory))]
+    Certificate(CertificateFault),
     #[error("the response is not that of an Active Directory domain controller")]
     InvalidResponse,
     #[error("{0}")]
@@ -31,33 +28,17 @@ impl Problem {
     }
 
     pub(crate) fn of_handshake(error: LdapError) -> Problem {
-        use CertificateError as E;
         let LdapError::Io { source } = error else {
             return Problem::other(error);
         };
-        let fault = match source.get_ref().and_then(|cause| cause.downcast_ref()) {
-            Some(rustls::Error::InvalidCertificate(fault)) => fault,
-            Some(other) => return Problem::other(format!("TLS handshake failed: {other}")),
+        match source.get_ref().and_then(|cause| cause.downcast_ref()) {
+            Some(rustls::Error::InvalidCertificate(fault)) => Problem::Certificate(fault.into()),
+            Some(other) => Problem::other(format!("TLS handshake failed: {other}")),
             // Without a certificate, Windows accepts the connection and then resets it.
-            None => {
-                return Problem::other(
-                    "connection closed during the TLS handshake: check the port, and that the controller has a certificate for LDAPS",
-                );
-            }
-        };
-        Problem::Certificate(match fault {
-            E::UnknownIssuer | E::BadSignature => return Problem::Untrusted,
-            E::NotValidForName | E::NotValidForNameContext { .. } => {
-                "is for another name: use the controller's full DNS name"
-            }
-            E::Expired | E::ExpiredContext { .. } => "has expired: renew it on the controller",
-            E::NotValidYet | E::NotValidYetContext { .. } => {
-                "is not valid yet: compare the clocks of this node and the controller"
-            }
-            _ => {
-                "is not usable: reissue it for server authentication, with SHA-256 and an RSA key of at least 2048 bits"
-            }
-        })
+            None => Problem::other(
+                "connection closed during the TLS handshake: check the port, and that the controller has a certificate for LDAPS",
+            ),
+        }
     }
 }
 
@@ -85,7 +66,9 @@ pub struct Unavailable(pub Vec<Failure>);
 impl Unavailable {
     /// Whether another CA could make a controller usable.
     pub fn is_untrusted(&self) -> bool {
-        self.0.iter().any(|f| f.problem == Problem::Untrusted)
+        self.0
+            .iter()
+            .any(|f| matches!(&f.problem, Problem::Certificate(fault) if fault.needs_issuing_ca()))
     }
 }
 
@@ -95,7 +78,7 @@ impl Display for Unavailable {
     }
 }
 
-/// Why an account cannot sign in. Only the audit log may show it.
+/// Why an account cannot sign in. Only the audit log and an admin's test may show it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum Refusal {
     #[error("empty password")]
@@ -117,6 +100,8 @@ pub enum Refusal {
     /// The bind succeeded, but for a computer, a user of a trusted domain or an anonymous guest.
     #[error("the account is not a user of this domain")]
     NotADomainUser,
+    #[error("the controller answered with Windows error {0} ({0:#x})")]
+    Other(u32),
 }
 
 impl Refusal {
@@ -124,12 +109,13 @@ impl Refusal {
     pub(crate) fn from_diagnostic(text: &str) -> Refusal {
         let field = text.split(", ").find_map(|part| part.strip_prefix("data "));
         match field.and_then(|code| u32::from_str_radix(code, 16).ok()) {
+            Some(0x525 | 0x52e) | None => Refusal::WrongCredentials,
             Some(0x52f..=0x531 | 0x569) => Refusal::Restricted,
             Some(0x532 | 0x773) => Refusal::PasswordExpired,
             Some(0x533) => Refusal::Disabled,
             Some(0x701) => Refusal::AccountExpired,
             Some(0x775) => Refusal::Locked,
-            _ => Refusal::WrongCredentials,
+            Some(code) => Refusal::Other(code),
         }
     }
 
@@ -142,7 +128,7 @@ impl Refusal {
     pub const fn confirms_account(self) -> bool {
         !matches!(
             self,
-            Self::EmptyPassword | Self::WrongCredentials | Self::NotADomainUser
+            Self::EmptyPassword | Self::WrongCredentials | Self::NotADomainUser | Self::Other(_)
         )
     }
 }

@@ -20,4 +20,5 @@ mod tests;
 pub use account::Account;
 pub use connection::{Connection, certificate, connect};
 pub use error::{Failure, Problem, Refusal, SignInError, Unavailable};
+pub use ha_certificates::CertificateFault;
 pub use name::counted_name;

@@ -55,6 +55,10 @@ pub(crate) async fn root(ldap: &Ldap, attribute: &str) -> Result<Entry, Problem>
     found.ok_or(Problem::InvalidResponse)
 }
 
+pub(crate) async fn root_text(ldap: &Ldap, attribute: &str) -> Result<Option<String>, Problem> {
+    Ok(root(ldap, attribute).await?.text(attribute))
+}
+
 /// Returns `None` unless exactly one entry matches. Referrals are not followed.
 pub(crate) async fn one(
     ldap: &Ldap,

@@ -21,6 +21,8 @@ enum Mock {
     BusyAfterBind,
     Refuses(&'static str),
     Anonymous,
+    /// Lists only groups in the token, and gives this name for the bound account.
+    Principal(&'static str),
     ChildDomain,
     Expired,
     OtherName,
@@ -42,17 +44,28 @@ fn sid(rid: u32) -> Vec<u8> {
     [&[1, 5, 0, 0, 0, 0, 0, 5], &parts[..]].concat()
 }
 
-/// One entry answers every search.
+/// One entry answers every search, except one for another user.
 fn entry(mock: Mock) -> Vec<u8> {
     let token = match mock {
         Mock::Anonymous => vec![vec![1, 1, 0, 0, 0, 0, 0, 5, 7, 0, 0, 0]],
+        Mock::Principal(_) => vec![sid(1200)],
         _ => vec![sid(1100), sid(1200)],
     };
     let name = match mock {
         Mock::ChildDomain => "CN=Alice,DC=child,DC=example,DC=test",
         _ => "CN=Alice,DC=example,DC=test",
     };
+    let principal = match mock {
+        Mock::Principal(name) => vec![name.into()],
+        _ => vec![],
+    };
     let attributes = [
+        ("msDS-PrincipalName", principal),
+        (
+            "configurationNamingContext",
+            vec![b"CN=Configuration".to_vec()],
+        ),
+        ("nETBIOSName", vec![b"CORP".to_vec()]),
         ("defaultNamingContext", vec![b"DC=example,DC=test".to_vec()]),
         ("tokenGroups", token),
         ("objectSid", vec![sid(1100)]),
@@ -87,6 +100,9 @@ async fn serve(
         let Ok((_, request)) = parse_tag(&received) else {
             continue;
         };
+        let text = String::from_utf8_lossy(&received);
+        let seeks_other_user =
+            text.contains("805306368") && !text.contains("-1100") && !text.contains("Alice");
         received.clear();
         let parts = request.expect_constructed()?;
         let id = ber(2, &[&parts[0].clone().expect_primitive()?]);
@@ -95,6 +111,7 @@ async fn serve(
         let responses = match mock {
             Mock::HangsAfterTls => vec![],
             Mock::BusyAfterBind if !is_bind && binds.load(SeqCst) > 0 => vec![result(0x65, 51, "")],
+            _ if seeks_other_user => vec![result(0x65, 0, "")],
             _ if !is_bind => vec![entry(mock), result(0x65, 0, "")],
             Mock::HangsAtBind => vec![],
             Mock::MalformedAtBind => vec![ber(0x61, &[])],
@@ -217,6 +234,14 @@ async fn a_refusal_has_its_reason() {
         (Mock::Refuses("533"), Refusal::Disabled, true),
         (Mock::Refuses("773"), Refusal::PasswordExpired, true),
         (Mock::Refuses("775"), Refusal::Locked, true),
+        (Mock::Refuses("51f"), Refusal::Other(1311), false),
+        (
+            Mock::Principal("EXAMPLE\\Alice"),
+            Refusal::NotADomainUser,
+            false,
+        ),
+        (Mock::Principal("Alice"), Refusal::NotADomainUser, false),
+        (Mock::Principal("CORP\\PC$"), Refusal::NotADomainUser, false),
         (Mock::Anonymous, Refusal::NotADomainUser, false),
         (Mock::ChildDomain, Refusal::NotADomainUser, false),
     ] {
@@ -233,7 +258,12 @@ async fn an_outage_names_the_problem_of_each_controller() {
     directory.servers.extend(untrusted.servers);
     let outage = connect(&directory).await.err().unwrap();
     assert!(outage.is_untrusted());
-    let expected = ["timed out", "has expired", "another name", "not trusted"];
+    let expected = [
+        "timed out",
+        "has expired",
+        "its names (dc1.example.test)",
+        "not trusted",
+    ];
     for (index, text) in expected.iter().enumerate() {
         assert!(outage.0[index].to_string().contains(text), "{outage}");
     }
@@ -245,4 +275,21 @@ async fn the_certificate_is_read_without_a_bind() {
     let shown = certificate(&directory.servers[0], &directory).await;
     assert!(shown.unwrap().until.to_string().starts_with("2100-01-01"));
     assert_eq!(binds.load(SeqCst), 0);
+}
+
+#[tokio::test]
+async fn the_token_need_not_list_the_account_itself() {
+    for name in ["CORP\\Alice", "S-1-5-21-1-2-3-1100"] {
+        let (outcome, _) = sign_in(&[Mock::Principal(name)], "secret").await;
+        let (expected, _) = sign_in(&[Mock::Healthy], "secret").await;
+        assert_eq!(outcome.unwrap(), expected.unwrap());
+    }
+}
+
+#[tokio::test]
+async fn a_damaged_ca_is_not_blamed_on_the_controller() {
+    let (mut directory, _) = start(&[Mock::Healthy]).await;
+    directory.ca.drain(100..165);
+    let outage = connect(&directory).await.err().unwrap().to_string();
+    assert!(outage.contains("CA: a certificate is damaged"), "{outage}");
 }

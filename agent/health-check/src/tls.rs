@@ -9,10 +9,11 @@ pub(crate) use trust::TrustStores;
 
 use crate::progress::{ProbePhase, ProbeProgress, with_timeout};
 use crate::tcp::connect;
+use ha_certificates::{CertificateFault, Client};
 use ha_core::model::check::{CheckResult, CheckStatus, Probe, VerifyHost};
+use rustls::ClientConfig;
 use rustls::client::Resumption;
 use rustls::pki_types::{ServerName, UnixTime};
-use rustls::{CertificateError, ClientConfig};
 use std::io;
 use std::sync::{Arc, LazyLock};
 use tokio::net::TcpStream;
@@ -89,13 +90,13 @@ pub(crate) async fn handshake(
     } else {
         None
     };
-    let config = client_config(trusted, name.clone()).map_err(|why| local(&why))?;
+    let config = client_config(trusted, name).map_err(|why| local(&why))?;
     let connector = TlsConnector::from(Arc::new(config));
     let error = match connector.connect(sni, stream).await {
         Ok(stream) => return Ok(stream),
         Err(error) => error,
     };
-    let cause = match certificate_problem(&error, name.as_ref()) {
+    let cause = match certificate_problem(&error) {
         Some(problem) => Some(problem),
         None => hello::outdated(asked, request.sni).await,
     };
@@ -112,7 +113,8 @@ pub async fn verifying_client(
     let trusted = if ca.is_empty() {
         SYSTEM.get(None).await?
     } else {
-        Arc::new(TrustStore::from_pem(ca))
+        let unusable = |why| format!("cannot use the configured CA: {why}");
+        Arc::new(TrustStore::from_pem(ca).map_err(unusable)?)
     };
     client_config(Some(trusted), Some(name))
 }
@@ -148,27 +150,11 @@ fn server_name(name: &str) -> Result<ServerName<'static>, CheckResult> {
 }
 
 /// Describes the error if the certificate caused it.
-fn certificate_problem(error: &io::Error, name: Option<&ServerName<'_>>) -> Option<String> {
-    use CertificateError as E;
+fn certificate_problem(error: &io::Error) -> Option<String> {
     let rustls::Error::InvalidCertificate(problem) = error.get_ref()?.downcast_ref()? else {
         return None;
     };
-    Some(match (problem, name) {
-        (E::UnknownIssuer | E::BadSignature, _) => {
-            "certificate is not trusted: set `ca_file` to a file with its CA, or with itself if it is self-signed".to_owned()
-        }
-        (E::NotValidForName | E::NotValidForNameContext { .. }, Some(name)) => format!(
-            "certificate is not valid for {}: set `verifyhost` to one of its names",
-            name.to_str()
-        ),
-        (E::Expired | E::ExpiredContext { .. }, _) => {
-            "certificate has expired: renew it on the server".to_owned()
-        }
-        (E::NotValidYet | E::NotValidYetContext { .. }, _) => {
-            "certificate is not valid yet: compare the clocks of this node and the server".to_owned()
-        }
-        _ => error.to_string(),
-    })
+    Some(CertificateFault::from(problem).explain(Client::HealthCheck))
 }
 
 fn days_left(stream: &TlsStream<TcpStream>) -> Option<i64> {

@@ -8,11 +8,10 @@ mod platform;
 
 use crate::outcome::DeliveryError;
 use crate::timeouts::within;
-use ha_core::base::pem;
+use ha_certificates::{Bundle, CertificateFault, Client};
 use ha_os::source_ports;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{CertificateError, ClientConfig, RootCertStore};
 use std::error::Error;
@@ -122,52 +121,33 @@ fn failed(error: io::Error) -> DeliveryError {
 
 /// The error is temporary, so that queued alerts arrive once the certificate has been corrected.
 pub(crate) fn handshake_error(error: &rustls::Error) -> DeliveryError {
-    // The advice comes first, because a certificate's list of names can exceed an error's length.
-    DeliveryError::temporary(match error {
+    let cause = match error {
         rustls::Error::InvalidCertificate(problem) => {
-            format!("TLS handshake failed: {} ({error})", advice(problem))
+            CertificateFault::from(problem).explain(Client::Alerts)
         }
-        _ => format!("TLS handshake failed: {error}"),
-    })
-}
-
-fn advice(problem: &CertificateError) -> &'static str {
-    use CertificateError as E;
-    match problem {
-        E::UnknownIssuer | E::BadSignature => {
-            "the certificate is not trusted: add its CA, or the certificate itself if it is self-signed, to the system trust store of every node"
-        }
-        E::NotValidForName | E::NotValidForNameContext { .. } => {
-            "the certificate does not list this host as a subject alternative name (SAN): use a name that it lists, or reissue it with this one"
-        }
-        E::Expired | E::ExpiredContext { .. } => {
-            "the certificate has expired: renew it on the server"
-        }
-        E::NotValidYet | E::NotValidYetContext { .. } => {
-            "the certificate is not valid yet: compare the clocks of this node and the server"
-        }
-        // rustls has no variant for the usual cause, a self-signed certificate with `CA:TRUE`.
-        _ => {
-            "the certificate is not a valid server certificate: reissue it; a self-signed one needs CA:FALSE and a subject alternative name (SAN), and must be in the system trust store of every node"
-        }
-    }
+        _ => error.to_string(),
+    };
+    DeliveryError::temporary(format!("TLS handshake failed: {cause}"))
 }
 
 /// Loads the trust store. It is not cached, so a new CA takes effect without a restart.
 pub(crate) fn roots() -> Result<Vec<CertificateDer<'static>>, DeliveryError> {
     let mut roots = rustls_native_certs::load_native_certs().certs;
-    // The library reads this file too, but skips certificates in joined files.
+    let mut file_error = None;
+    // The library reads this file too, but only as PEM, and skips certificates in joined files.
     if let Some(Ok(file)) = std::env::var_os("SSL_CERT_FILE").map(std::fs::read) {
-        for block in pem::certificates(&file).into_iter().flatten() {
-            let found = CertificateDer::from_pem_slice(block.as_bytes()).ok();
-            let new = found.filter(|certificate| !roots.contains(certificate));
-            roots.extend(new);
-        }
+        let mut own = Bundle::read(&file);
+        own.certificates.retain(|found| !roots.contains(found));
+        roots.extend(own.certificates);
+        file_error = own.errors.pop();
     }
+    // The SMTP library would refuse all roots because of one that is unusable.
+    roots.retain(|root| RootCertStore::empty().add(root.clone()).is_ok());
     if roots.is_empty() {
-        return Err(DeliveryError::temporary(
-            "the system trust store has no CA certificates: install them (on Linux, the package ca-certificates)",
-        ));
+        return Err(DeliveryError::temporary(match file_error {
+            None => "the system trust store has no CA certificates: install them (on Linux, the package ca-certificates)".to_owned(),
+            Some(why) => format!("cannot use SSL_CERT_FILE: {why}"),
+        }));
     }
     Ok(roots)
 }

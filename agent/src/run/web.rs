@@ -163,6 +163,9 @@ fn read(certificate: &Path, key: &Path) -> Result<Arc<ServerConfig>, BoxError> {
         })
     };
     let (chain, secret) = (read("certificate", certificate)?, read("key", key)?);
+    if let Some(error) = ha_certificates::Bundle::read(&chain).errors.first() {
+        tracing::warn!(file = %certificate.display(), %error, "web certificate skipped");
+    }
     let config = tls::web_server(&chain, &secret);
     Ok(Arc::new(config.map_err(|e| {
         format!(

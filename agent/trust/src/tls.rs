@@ -3,8 +3,8 @@
 
 use crate::TrustError;
 use crate::identity::{MEMBER, node_name};
+use ha_certificates::{Bundle, FileError};
 use ha_core::base::id::NodeId;
-use ha_core::base::pem::{self, PemError};
 use ha_core::state::trust::Digest;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{Resumption, WebPkiServerVerifier};
@@ -84,36 +84,24 @@ pub fn server(
 /// # Errors
 /// Fails if the certificate or key is missing, or if they do not match.
 pub fn web_server(certificate: &[u8], key: &[u8]) -> Result<ServerConfig, TrustError> {
-    let (chain, key) = read_pem(certificate, key)?;
-    browser_server(chain, key)
+    let chain = Bundle::read(certificate).require_any()?.certificates;
+    browser_server(chain, read_key(key)?)
 }
 
-/// The chain has at least one certificate.
-pub(crate) fn read_pem(
-    certificate: &[u8],
-    key: &[u8],
-) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), TrustError> {
-    let wrong = |why: PemError| TrustError::Certificate(why.to_string());
-    let chain = read_chain(certificate).map_err(wrong)?;
-    let key = zeroize::Zeroizing::new(pem::key(key).map_err(wrong)?);
+impl From<FileError> for TrustError {
+    fn from(error: FileError) -> TrustError {
+        TrustError::Certificate(error.to_string())
+    }
+}
+
+pub(crate) fn read_key(file: &[u8]) -> Result<PrivateKeyDer<'static>, TrustError> {
+    let key = zeroize::Zeroizing::new(ha_certificates::key(file)?);
     let key = PrivateKeyDer::from_pem_slice(key.as_bytes())
-        .map_err(|_| wrong(PemError::Damaged("PRIVATE KEY")))?;
+        .map_err(|_| FileError::DamagedText("PRIVATE KEY"))?;
     if rustls::crypto::ring::sign::any_supported_type(&key).is_err() {
         return Err(TrustError::Certificate(UNSUPPORTED_KEY.to_owned()));
     }
-    Ok((chain, key))
-}
-
-fn read_chain(file: &[u8]) -> Result<Vec<CertificateDer<'static>>, PemError> {
-    let decode = |text: &[u8]| {
-        let chain: Result<Vec<CertificateDer<'static>>, _> =
-            CertificateDer::pem_slice_iter(text).collect();
-        chain.ok().filter(|chain| !chain.is_empty())
-    };
-    let damaged = PemError::Damaged("CERTIFICATE");
-    let chain = pem::chain(file).and_then(|text| decode(text.as_bytes()).ok_or(damaged));
-    // A damaged block that 0.4.0 overlooked must not stop the web UI after an upgrade.
-    chain.or_else(|why| decode(file).ok_or(why))
+    Ok(key)
 }
 
 /// Also accepts TLS 1.2, because Schannel has nothing newer before Windows 11 and Server 2022. All
@@ -132,7 +120,7 @@ pub(crate) fn browser_server(
 
 /// The first DNS name in a PEM certificate that is not a wildcard.
 pub fn first_dns_name(certificate: &[u8]) -> Option<String> {
-    let first = read_chain(certificate).ok()?.into_iter().next()?;
+    let first = Bundle::read(certificate).certificates.into_iter().next()?;
     let mut names = crate::identity::dns_names(&first).into_iter();
     names.find(|name| !name.contains('*'))
 }

@@ -6,8 +6,8 @@ use crate::identity::{dns_names, parse};
 use crate::seal::SealKey;
 use crate::{TrustError, digest, random, tls};
 use base64::Engine as _;
+use ha_certificates::{Bundle, FileError};
 use ha_core::base::network::Network;
-use ha_core::base::pem::PemError;
 use ha_core::base::time::Timestamp;
 use ha_core::control::web_ui::{AUTHORITY_LIFETIME, CERTIFICATE_LIFETIME};
 use ha_core::state::web_ui::{WebAuthority, WebCertificate};
@@ -129,10 +129,10 @@ pub fn import(
     seal: &SealKey,
     now: Timestamp,
 ) -> Result<WebCertificate, TrustError> {
-    let (chain, key) = tls::read_pem(chain, key)?;
-    let (key, first) = (Zeroizing::new(key), &chain[0]);
-    let parsed = parse(first)
-        .map_err(|_| TrustError::Certificate(PemError::Damaged("CERTIFICATE").to_string()))?;
+    let chain = Bundle::read(chain).require_all()?.certificates;
+    let key = Zeroizing::new(tls::read_key(key)?);
+    let first = &chain[0];
+    let parsed = parse(first).map_err(|_| FileError::DamagedCertificate)?;
     let names = parsed.subject_alternative_name().ok().flatten();
     let names = names.iter().flat_map(|names| &names.value.general_names);
     let addresses = names.filter_map(|name| match *name {

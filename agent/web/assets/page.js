@@ -320,11 +320,18 @@
 
   // The agent accepts a certificate or a key of this size.
   const FILE_MAX = 32 << 10;
+  // DER, PKCS #7 and PFX begin with a long ASN.1 sequence. The agent tells them apart by content.
+  const asPem = async (file) => {
+    const bytes = new Uint8Array(await file.arrayBuffer());
+    const isBinary = bytes[0] === 0x30 && bytes[1] >= 0x80;
+    if (!isBinary) return file.text();
+    return `-----BEGIN CERTIFICATE-----\n${btoa(String.fromCharCode(...bytes))}\n-----END CERTIFICATE-----\n`;
+  };
   addEventListener('change', async ({ target }) => {
     if (!target.dataset.into) return;
     const [file] = target.files;
     target.setCustomValidity(file?.size > FILE_MAX ? 'Choose a file of at most 32 KiB.' : '');
-    if (file && target.reportValidity()) byId(target.dataset.into).value = await file.text();
+    if (file && target.reportValidity()) byId(target.dataset.into).value = await asPem(file);
   });
 
   // A form shows only the fields that apply to its chosen kind.

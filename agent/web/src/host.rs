@@ -59,15 +59,16 @@ pub struct DirectoryTestResult {
     pub member_of: Vec<Sid>,
     /// The SID of each group name, in the order of the request.
     pub groups: Vec<Option<Sid>>,
-    /// The controllers that failed before one answered, each with its reason.
-    pub skipped: Vec<String>,
+    /// The controllers that this node cannot use, each with its reason.
+    pub unusable: Vec<String>,
 }
 
 #[derive(Debug)]
 pub enum DirectoryTestError {
     /// No controller is usable, and one has an untrusted certificate. The text has each reason.
     Untrusted(String),
-    /// `Unauthenticated` means that the account was refused.
+    /// The account cannot sign in, for this reason.
+    Refused(String),
     Other(tonic::Status),
 }
 

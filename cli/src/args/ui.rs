@@ -47,10 +47,18 @@ pub struct EnableUiArgs {
     /// Create a new CA for the cluster's current subnets. Browsers must trust it again
     #[arg(long)]
     pub new_ca: bool,
-    /// Use your own certificate chain (PEM) instead of the built-in CA
-    #[arg(long, value_name = "FILE", requires = "key", conflicts_with_all = ["name", "new_ca"])]
+    /// Use your own PFX file or certificate chain instead of the built-in CA
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["name", "new_ca"])]
     pub certificate: Option<PathBuf>,
-    /// The private key of --certificate (PEM, without a password)
+    /// The private key of a certificate chain (PEM, without a password)
     #[arg(long, value_name = "FILE", requires = "certificate")]
     pub key: Option<PathBuf>,
+    /// Read the PFX file's password from the first line of FILE [default: a prompt]
+    #[arg(
+        long,
+        value_name = "FILE",
+        requires = "certificate",
+        conflicts_with = "key"
+    )]
+    pub password_file: Option<PathBuf>,
 }

@@ -1,12 +1,13 @@
 //! `ui enable`, `disable`, `status` and `ca`: the web UI that the nodes serve.
 
-use std::path::PathBuf;
+use std::path::Path;
 
+use ha_certificates::{FileError, Identity, Pfx};
 use ha_core::base::list::words;
-use ha_core::base::pem::{self, PemError};
 use ha_core::base::time::Timestamp;
 use ha_proto::control::{EnableWebUiRequest, WebUiStatusReply};
 use serde_json::json;
+use zeroize::Zeroizing;
 
 use super::stale::{note_if_stale, warn_if_stale};
 use super::{Context, input};
@@ -27,6 +28,7 @@ pub(super) async fn run(ctx: &mut Context, command: UiCommand) -> Result<Exit, F
 }
 
 async fn enable(ctx: &mut Context, args: EnableUiArgs) -> Result<Exit, Failure> {
+    let identity = read_identity(&args)?;
     let request = EnableWebUiRequest {
         allow: args
             .allow
@@ -37,8 +39,8 @@ async fn enable(ctx: &mut Context, args: EnableUiArgs) -> Result<Exit, Failure> 
         port: args.port.unwrap_or(0).into(),
         names: words(&args.name.join(",")).map(str::to_owned).collect(),
         new_ca: args.new_ca,
-        certificate: read_pem(args.certificate, pem::chain)?,
-        key: read_pem(args.key, pem::key)?,
+        certificate: identity.chain.into_bytes(),
+        key: identity.key.into_bytes(),
         ..EnableWebUiRequest::default()
     };
     // The agent would keep the current list.
@@ -77,20 +79,53 @@ async fn disable(ctx: &mut Context) -> Result<Exit, Failure> {
 }
 
 /// Sends clean PEM, so that a leader of an older release also finds every certificate.
-fn read_pem(
-    path: Option<PathBuf>,
-    clean: fn(&[u8]) -> Result<String, PemError>,
-) -> Result<Vec<u8>, Failure> {
-    let Some(path) = path else {
-        return Ok(Vec::new());
+fn read_identity(args: &EnableUiArgs) -> Result<Identity, Failure> {
+    let Some(path) = &args.certificate else {
+        return Ok(Identity::default());
     };
-    let text = clean(&input::read_saved(&path)?).map_err(|why| {
-        Failure::new(
-            Exit::Usage,
-            format!("cannot use {}: {why}", input::name(&path)),
-        )
-    })?;
-    Ok(text.into_bytes())
+    let file = input::read_saved(path)?;
+    if let Some(pfx) = Pfx::find(&file) {
+        if args.key.is_some() {
+            return Err(Failure::usage("a PFX file contains its key: omit --key"));
+        }
+        // A file without a password needs no prompt.
+        let mut identity = pfx.decrypt("");
+        if args.password_file.is_some() || matches!(identity, Err(FileError::PfxPassword)) {
+            let password = read_password(args.password_file.as_deref())?;
+            // `echo secret > FILE` in cmd.exe appends a space.
+            identity = match pfx.decrypt(&password) {
+                Err(FileError::PfxPassword) => pfx.decrypt(password.trim_end()),
+                result => result,
+            };
+        }
+        return identity.map_err(|why| unusable(path, why));
+    }
+    let chain = ha_certificates::chain(&file).map_err(|why| unusable(path, why))?;
+    let Some(path) = &args.key else {
+        return Err(Failure::usage(
+            "--certificate needs --key, unless it is a PFX file",
+        ));
+    };
+    let key = ha_certificates::key(&input::read_saved(path)?).map_err(|why| unusable(path, why))?;
+    Ok(Identity { chain, key })
+}
+
+fn read_password(file: Option<&Path>) -> Result<Zeroizing<String>, Failure> {
+    let Some(path) = file else {
+        return ha_trust::passphrase::prompt_hidden("password of the PFX file: ").map_err(|why| {
+            Failure::new(Exit::Usage, why.to_string()).remedy("use --password-file")
+        });
+    };
+    let text = ha_os::text::utf8(input::read(path)?).map_err(|why| input::unreadable(path, why))?;
+    let text = Zeroizing::new(text);
+    Ok(text.lines().next().unwrap_or_default().to_owned().into())
+}
+
+fn unusable(path: &Path, why: FileError) -> Failure {
+    Failure::new(
+        Exit::Usage,
+        format!("cannot use {}: {why}", input::name(path)),
+    )
 }
 
 fn show(ctx: &mut Context, reply: &WebUiStatusReply) -> Result<Exit, Failure> {

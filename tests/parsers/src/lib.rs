@@ -109,6 +109,8 @@ fn certificate(bytes: &[u8]) {
     let _ = (
         CertificateClaims::of(bytes),
         key_id(bytes),
+        ha_certificates::chain(bytes),
+        ha_certificates::key(bytes),
         ha_trust::authority::requested_key(bytes),
     );
 }

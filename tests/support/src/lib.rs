@@ -69,6 +69,17 @@ pub fn require_user_id(id: u64) -> bool {
     exists
 }
 
+/// A well-formed certificate, whose key was discarded.
+pub const CA_CERTIFICATE: &str = "\
+-----BEGIN CERTIFICATE-----
+MIHaMIGNoAMCAQICAQEwBQYDK2VwMA0xCzAJBgNVBAMMAkNBMCAXDTI3MDEwMzAy
+NDIwNVoYDzIxMjYxMjEwMDI0MjA1WjANMQswCQYDVQQDDAJDQTAqMAUGAytlcAMh
+AG2tAI2I3WeAvVNFf+GOTuRnIddBxsiKT2RsHuT3z66KoxAwDjAMBgNVHRMEBTAD
+AQH/MAUGAytlcANBAInFzJgNPXfU0o5yFJsEUH9ftfmRD5KOkQO2/5ZM6y5EH+Tf
+cLEiAklckxxkL4zcnX6X95dRrcFoT/KaLKZ8qAA=
+-----END CERTIFICATE-----
+";
+
 /// Returns whether all these programs are installed, and calls [`skip`] if they are not.
 #[track_caller]
 pub fn require_programs(programs: &[&str]) -> bool {

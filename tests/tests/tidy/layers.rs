@@ -12,12 +12,13 @@ const CORE_LAYERS: [&str; 5] = ["base", "model", "state", "routing", "control"];
 const ALLOWED: &str = "
     agent/core:
     agent/manual:
+    agent/certificates: rustls
     agent/config-profiles: ha-core
     agent/vip-packet-tcp: tokio
     agent/os: ha-core tokio
     agent/format: ha-core
     agent/hook-files: ha-os
-    agent/config: ha-core ha-hook-files ha-os
+    agent/config: ha-certificates ha-core ha-hook-files ha-os
     agent/connection-history: ha-core ha-os
     agent/node: ha-core ha-format openraft openraft-rt tokio
     agent/proxy: ha-core ha-os ha-vip-packet ha-vip-packet-tcp libc socket2 tokio
@@ -25,13 +26,13 @@ const ALLOWED: &str = "
     agent/vip-kernel: ha-core ha-vip libc netlink-sys socket2 tokio
     agent/vip-packet: ha-core ha-os ha-vip ha-vip-packet-tcp libc socket2 tokio
     agent/vip-native: ha-core ha-os ha-vip-packet ha-vip tokio
-    agent/health-check: ha-core ha-os hyper libc rustls socket2 tokio
-    agent/notify: ha-core ha-os rustls tokio ureq
-    agent/directory: ha-core ha-health-check ha-os ldap3 rustls tokio
-    agent/trust: ha-core ha-os rustls tokio
+    agent/health-check: ha-certificates ha-core ha-os hyper libc rustls socket2 tokio
+    agent/notify: ha-certificates ha-core ha-os rustls tokio ureq
+    agent/directory: ha-certificates ha-core ha-health-check ha-os ldap3 rustls tokio
+    agent/trust: ha-certificates ha-core ha-os rustls tokio
     agent/config-edit: ha-config ha-core ha-config-profiles
     agent/admin-client: ha-config ha-core ha-os ha-proto tokio
-    agent/web: ha-config ha-core ha-config-edit ha-os ha-config-profiles ha-proto ha-admin-client hyper tokio tonic
+    agent/web: ha-certificates ha-config ha-core ha-config-edit ha-os ha-config-profiles ha-proto ha-admin-client hyper tokio tonic
     agent/node-store: ha-core ha-node ha-os ha-format ha-trust sled
     agent/node-transport: ha-core ha-node ha-os ha-proto ha-trust socket2 tokio tonic
     agent/api: ha-health-check ha-config ha-core ha-connection-history ha-node ha-notify ha-os ha-config-profiles ha-proto ha-format \
@@ -46,7 +47,7 @@ const ALLOWED: &str = "
         ha-format ha-setup-migrate libc
     agent/vip-selftest: ha-health-check ha-core ha-vip-native ha-os ha-vip-packet ha-vip ha-setup socket2 tokio
     cli/import: ha-config ha-core
-    cli: ha-config ha-core ha-config-edit ha-import ha-os ha-config-profiles ha-proto ha-admin-client ha-trust ha-version hyper tokio tonic
+    cli: ha-certificates ha-config ha-core ha-config-edit ha-import ha-os ha-config-profiles ha-proto ha-admin-client ha-trust ha-version hyper tokio tonic
     simulations: ha-config ha-core ha-node ha-config-profiles ha-format openraft openraft-rt openraft-rt-tokio tokio";
 
 /// Libraries that perform I/O.

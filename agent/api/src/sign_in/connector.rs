@@ -1,7 +1,7 @@
 //! The access to domain controllers, which tests replace.
 
 use ha_core::model::directory::Directory;
-use ha_directory::{Account, Failure, SignInError, Unavailable};
+use ha_directory::{Account, SignInError, Unavailable};
 use ha_node::environment::Boxed;
 use std::sync::Arc;
 use zeroize::Zeroizing;
@@ -12,8 +12,6 @@ pub(crate) type Connector =
 type Bind = Box<dyn FnOnce(BindRequest) -> Boxed<Result<Account, SignInError>> + Send>;
 
 pub(crate) struct Connection {
-    /// The controllers that failed before this one answered.
-    pub(crate) skipped: Vec<Failure>,
     pub(crate) bind: Bind,
 }
 
@@ -27,9 +25,8 @@ pub(crate) struct BindRequest {
 pub(super) fn ldaps(settings: &Directory) -> Boxed<Result<Connection, Unavailable>> {
     let settings = settings.clone();
     Box::pin(async move {
-        let mut connection = ha_directory::connect(&settings).await?;
+        let connection = ha_directory::connect(&settings).await?;
         Ok(Connection {
-            skipped: std::mem::take(&mut connection.skipped),
             bind: Box::new(move |r| {
                 Box::pin(async move { connection.sign_in(&r.name, &r.password, &r.groups).await })
             }),

@@ -13,6 +13,7 @@ use super::sessions::VerifiedUser;
 use super::summary::Summary;
 use crate::context::Context;
 use crate::error::{RequestError, too_many_sign_ins, trust_error, wrong_password};
+use futures_util::future::join_all;
 use ha_core::base::sync::lock;
 use ha_core::base::text::printable;
 use ha_core::control::sign_in_throttle::SignInThrottle;
@@ -70,12 +71,6 @@ enum Purpose {
     Test,
 }
 
-/// An account whose password was right.
-struct Bound {
-    account: Account,
-    skipped: Vec<Failure>,
-}
-
 /// The directory that verifies this name, or `None` if the name is local.
 pub(super) fn directory_for<'a>(facts: &'a Facts, name: &str) -> Option<&'a Directory> {
     let stored = facts.trust.users.get(name);
@@ -114,8 +109,7 @@ impl DirectorySignIns {
             .run(from, settings.clone(), request, Purpose::SignIn)
             .await;
         let account = bound
-            .map_err(|reason| reason.into_error("Sign in as a local user, or try again later."))?
-            .account;
+            .map_err(|reason| reason.into_error("Sign in as a local user, or try again later."))?;
         let grant = facts
             .directory_grant(&account.groups)
             .ok_or_else(wrong_password)?;
@@ -150,12 +144,16 @@ impl DirectorySignIns {
             .run(from, test.settings.clone(), request, Purpose::Test)
             .await
         {
-            Ok(Bound { account, skipped }) => Ok(DirectoryTestResult {
+            Ok(account) => Ok(DirectoryTestResult {
                 account: user_name(&account, &test.settings),
                 member_of: account.groups,
                 groups: account.named_groups,
-                skipped: skipped.iter().map(Failure::to_string).collect(),
+                unusable: unusable_controllers(&test.settings).await,
             }),
+            // Only an admin can run a test, and the audit log shows the same reason.
+            Err(reason @ (Reason::InvalidName | Reason::Throttled | Reason::Refused(_))) => {
+                Err(DirectoryTestError::Refused(reason.to_string()))
+            }
             Err(Reason::Unavailable(why)) if why.is_untrusted() => {
                 Err(DirectoryTestError::Untrusted(why.to_string()))
             }
@@ -175,7 +173,7 @@ impl DirectorySignIns {
         settings: Directory,
         request: BindRequest,
         purpose: Purpose,
-    ) -> Result<Bound, Reason> {
+    ) -> Result<Account, Reason> {
         let permit = self.in_progress.clone().try_acquire_owned().map_err(|_| {
             RequestError::resource_exhausted(
                 "too many domain sign-ins are in progress: try again in a moment, or sign in as a local user",
@@ -209,7 +207,7 @@ impl DirectorySignIns {
         settings: &Directory,
         request: BindRequest,
         purpose: Purpose,
-    ) -> Result<Bound, Reason> {
+    ) -> Result<Account, Reason> {
         if counted_name(&request.name).is_none() {
             return Err(Reason::InvalidName);
         }
@@ -236,8 +234,7 @@ impl DirectorySignIns {
                         Purpose::Test => self.attempts.withdraw(&name, id, &aliases),
                     }
                     if purpose == Purpose::Test || settings.role_of(&account.groups).is_some() {
-                        let skipped = connection.skipped;
-                        return Ok(Bound { account, skipped });
+                        return Ok(account);
                     }
                     Reason::Unmapped(user)
                 }
@@ -290,6 +287,23 @@ impl Reason {
             Reason::Node(error) => error,
         }
     }
+}
+
+/// Tries every controller, because a sign-in uses only the first that answers. It sends no password.
+async fn unusable_controllers(settings: &Directory) -> Vec<String> {
+    let tests = Vec::from_iter(
+        settings
+            .servers
+            .iter()
+            .map(|server| ha_directory::certificate(server, settings)),
+    );
+    let results = join_all(tests).await;
+    settings
+        .servers
+        .iter()
+        .zip(results)
+        .filter_map(|(server, result)| Some(format!("{server}: {}", result.err()?)))
+        .collect()
 }
 
 /// The name of the cluster's user, which does not depend on how it was typed.

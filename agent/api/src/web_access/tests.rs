@@ -79,7 +79,7 @@ fn bad_requests_name_their_cause() {
             "not a DNS name",
         ),
         (request(|r| r.names = vec!["print".into()]), "--new-ca"),
-        (request(|r| r.key = vec![1]), "no PEM certificate"),
+        (request(|r| r.key = vec![1]), "no certificate"),
     ] {
         let error = enabled(&facts, &request, &SEAL, NOW).unwrap_err().text;
         assert!(error.contains(cause), "{cause}: {error}");

@@ -153,8 +153,8 @@ pub struct RawCheck {
     pub send_proxy: Option<Spanned<String>>,
     /// Run `exchange` inside TLS. Default: `false`.
     pub ssl: Option<Spanned<bool>>,
-    /// Verify against these CA or self-signed certificates, in PEM or DER. Every node needs the
-    /// file at this absolute path, and reloads it when it changes.
+    /// Verify against these CA or self-signed certificates, in PEM, DER or PKCS #7. Every node
+    /// needs the file at this absolute path, and reloads it when it changes.
     pub ca_file: Option<Spanned<String>>,
     /// Name that the certificate must have, or `false` for any. The common name counts only without
     /// alternative names and name constraints. Default: `sni`, or the address.

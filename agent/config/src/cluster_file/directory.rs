@@ -1,10 +1,11 @@
 //! `[directory]`: sign-in to the web UI with Active Directory.
 
 use crate::bounded_list::BoundedList;
+use crate::document::Leaf;
 use crate::problems::Checker;
 use crate::values::RawNames;
+use ha_certificates::{Bundle, FileError};
 use ha_core::base::network::is_dns_name;
-use ha_core::base::pem;
 use ha_core::model::Access;
 use ha_core::model::directory::{
     CONTROLLERS_MAX, Directory, DomainController, GROUPS_MAX, GroupMapping, LDAPS_PORT, Sid,
@@ -15,6 +16,7 @@ use toml::Spanned;
 
 /// The web form carries the old and the new text in one request.
 const CA_MAX: usize = 16 << 10;
+const UNUSABLE_CA: &str = "an unusable CA certificate";
 /// The ports of LDAP and of the global catalog without TLS.
 const PLAIN_PORTS: [u16; 2] = [389, 3268];
 
@@ -26,8 +28,8 @@ pub struct RawDirectory {
     /// Up to 4 domain controllers, tried in order. Write the name in each one's certificate, and
     /// add `:PORT` unless LDAPS uses port 636.
     pub servers: Spanned<RawNames>,
-    /// Up to 16 KiB of CA certificates as PEM text. They replace the system's CAs, for these
-    /// controllers only.
+    /// Up to 16 KiB of CA certificates as PEM or Base64 PKCS #7 text. They replace the system's
+    /// CAs, for these controllers only.
     pub ca: Option<Spanned<String>>,
     /// 1 to 64 groups whose members may sign in.
     pub group: BoundedList<RawDirectoryGroup, GROUPS_MAX>,
@@ -105,7 +107,14 @@ fn servers(checker: &mut Checker<'_>, raw: &Spanned<RawNames>) -> Vec<DomainCont
 }
 
 fn controller(text: &str) -> Option<DomainController> {
-    let without_port = text
+    let text = text.to_ascii_lowercase();
+    let text = match text.strip_prefix("ldaps://") {
+        None => text.as_str(),
+        Some(rest) => rest.strip_suffix('/').unwrap_or(rest),
+    };
+    let in_brackets = text.strip_prefix('[').and_then(|t| t.strip_suffix(']'));
+    let without_port = in_brackets
+        .unwrap_or(text)
         .parse::<IpAddr>()
         .map(|ip| SocketAddr::new(ip, LDAPS_PORT));
     if let Ok(address) = without_port.or_else(|_| text.parse::<SocketAddr>()) {
@@ -118,32 +127,50 @@ fn controller(text: &str) -> Option<DomainController> {
         Some((host, port)) => (host, port.parse().ok()?),
         None => (text, LDAPS_PORT),
     };
-    let host = host.to_ascii_lowercase();
+    let host = host.to_owned();
     is_dns_name(&host).then_some(DomainController { host, port })
 }
 
 /// No problem quotes the text, which may contain a key.
 fn ca(checker: &mut Checker<'_>, raw: &Spanned<String>) -> Vec<u8> {
     let text = raw.get_ref();
-    let remedy = match pem::chain(text.as_bytes()) {
+    let bundle = Bundle::read(text.as_bytes());
+    let remedy = match bundle.errors.iter().find(|error| is_refused(**error)) {
         _ if text.len() > CA_MAX => format!("use at most {CA_MAX} bytes"),
         _ if text.contains("PRIVATE KEY") => {
             "remove the private key, because every user can read the configuration".to_owned()
         }
-        Ok(certificates) => return certificates.into_bytes(),
-        Err(pem::PemError::NoCertificate) => {
+        // An empty value would trust the system's CAs.
+        None if bundle.certificates.is_empty() => return text.clone().into_bytes(),
+        None => return bundle.to_pem().into_bytes(),
+        Some(FileError::NoCertificate) => {
             "give the certificate's text, which begins with `-----BEGIN CERTIFICATE-----`"
                 .to_owned()
         }
-        Err(why) => why.to_string(),
+        Some(why) => why.to_string(),
     };
-    checker.problem(
-        raw.span().start,
-        "directory.ca",
-        "an unusable CA certificate",
-        remedy,
-    );
+    checker.problem(raw.span().start, "directory.ca", UNUSABLE_CA, remedy);
     Vec::new()
+}
+
+/// A stored configuration can have any other error, which therefore causes only a warning.
+fn is_refused(error: FileError) -> bool {
+    matches!(
+        error,
+        FileError::NoCertificate
+            | FileError::Truncated("CERTIFICATE")
+            | FileError::DamagedText("CERTIFICATE")
+    )
+}
+
+pub(crate) fn warn_of_damaged_ca(checker: &mut Checker<'_>, leaves: &[Leaf]) {
+    for leaf in leaves.iter().filter(|leaf| leaf.key == "ca") {
+        let errors = Bundle::read(leaf.value.as_bytes()).errors;
+        // The parser reports the refused ones, and another table's `ca` need not be a certificate.
+        if let Some(error) = errors.into_iter().find(|error| !is_refused(*error)) {
+            checker.problem(leaf.span.start, "directory.ca", UNUSABLE_CA, error);
+        }
+    }
 }
 
 fn groups(checker: &mut Checker<'_>, raw: &[RawDirectoryGroup]) -> Vec<GroupMapping> {

@@ -2,6 +2,7 @@
 
 use crate::parse_cluster;
 use ha_core::model::diff::changes;
+use ha_test_support::CA_CERTIFICATE;
 
 const SID: &str = "S-1-5-21-1-2-3-1103";
 const FILE: &str = r#"[directory]
@@ -17,9 +18,50 @@ sid = "S-1-5-21-1-2-3-1103"
 role = "admin"
 "#;
 
+const DAMAGED: &str = "-----BEGIN CERTIFICATE-----\nQUJD\n-----END CERTIFICATE-----\n";
+
+#[test]
+fn a_damaged_ca_causes_a_warning_and_never_selects_the_system_cas() {
+    for (ca, usable) in [
+        (DAMAGED.to_owned(), 0),
+        (format!("{DAMAGED}{CA_CERTIFICATE}"), 1),
+        (
+            format!(
+                "{CA_CERTIFICATE}{}",
+                DAMAGED.replace("CERTIFICATE", "PKCS7").replace('Q', "?")
+            ),
+            1,
+        ),
+    ] {
+        let text = FILE.replace(DAMAGED, &ca);
+        let directory = parse_cluster("c", &text).unwrap().config.directory.unwrap();
+        assert!(!directory.ca.is_empty());
+        assert_eq!(
+            ha_certificates::Bundle::read(&directory.ca)
+                .certificates
+                .len(),
+            usable
+        );
+        let warnings = crate::cluster_warnings("c", &text, &crate::NodeNames::default());
+        assert!(warnings.concat().contains("is damaged"), "{warnings:?}");
+    }
+}
+
+#[test]
+fn a_controller_can_be_written_as_a_url() {
+    let parse = |text: &str| parse_cluster("c", text).unwrap().config;
+    for (plain, url) in [
+        ("DC1.example.org", "LDAPS://dc1.example.org/"),
+        ("10.0.0.2:3269", "ldaps://10.0.0.2:3269"),
+        ("fd00::3", "ldaps://[fd00::3]/"),
+    ] {
+        assert_eq!(parse(&FILE.replace(plain, url)), parse(FILE));
+    }
+}
+
 #[test]
 fn a_ca_in_a_file_from_windows_causes_no_warning() {
-    let text = FILE.replace('\n', "\r\n");
+    let text = FILE.replace(DAMAGED, CA_CERTIFICATE).replace('\n', "\r\n");
     let warnings = crate::cluster_warnings("c", &text, &crate::NodeNames::default());
     assert_eq!(warnings, [""; 0]);
 }

@@ -1,11 +1,10 @@
 //! Loads the certificates that checks trust: the system CA trust store, or a `ca_file`.
 
 use super::refresh::Refresher;
-use ha_core::base::pem::{self, PemError};
+use ha_certificates::{Bundle, FileError};
 use ha_os::text::{self, ReadError};
 use rustls::RootCertStore;
 use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::sync::Arc;
@@ -26,16 +25,15 @@ pub(crate) struct TrustStore {
 }
 
 impl TrustStore {
-    pub(super) fn from_pem(pem: &[u8]) -> TrustStore {
-        let certificates =
-            Vec::from_iter(CertificateDer::pem_slice_iter(pem).map_while(Result::ok));
+    pub(super) fn from_pem(pem: &[u8]) -> Result<TrustStore, FileError> {
+        let certificates = Bundle::read(pem).require_any()?.certificates;
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(certificates.iter().cloned());
-        TrustStore {
+        Ok(TrustStore {
             roots,
             certificates,
             refresher: None,
-        }
+        })
     }
 }
 
@@ -91,7 +89,7 @@ fn load(loaded: &mut Loaded, file: Option<&str>) -> Result<Arc<TrustStore>, Stri
     roots.add_parsable_certificates(certificates.iter().cloned());
     if roots.is_empty() {
         return Err(match file {
-            Some(file) => format!("no certificate in PEM or DER format in `ca_file` {file}"),
+            Some(file) => format!("no usable CA certificate in `ca_file` {file}"),
             None => "the system CA trust store is empty".to_owned(),
         });
     }
@@ -116,28 +114,13 @@ fn version(file: &str) -> Result<(u64, Option<SystemTime>), ReadError> {
     Ok((metadata.len(), metadata.modified().ok()))
 }
 
-/// Windows exports a certificate as DER by default.
 fn read(file: &str) -> Result<Vec<CertificateDer<'static>>, ReadError> {
     let saved = text::read_saved(File::open(file)?, FILE_MAX)?;
-    let blocks = pem::certificates(&saved);
-    if blocks == [Err(PemError::DerCertificate)] {
-        return Ok(vec![saved.into()]);
-    }
-    let (mut found, mut fault) = (Vec::new(), None);
-    let damaged = PemError::Damaged("CERTIFICATE");
-    for block in blocks {
-        match block.and_then(|b| CertificateDer::from_pem_slice(b.as_bytes()).map_err(|_| damaged))
-        {
-            Ok(certificate) => found.push(certificate),
-            Err(why) => fault = Some(why),
-        }
-    }
-    if let Some(error) = fault {
-        if found.is_empty() {
-            return Err(std::io::Error::other(error).into());
-        }
-        // One damaged certificate must not fail the checks that rely on the others.
+    let bundle = Bundle::read(&saved)
+        .require_any()
+        .map_err(std::io::Error::other)?;
+    if let Some(error) = bundle.errors.first() {
         tracing::warn!(file, %error, "CA certificate skipped");
     }
-    Ok(found)
+    Ok(bundle.certificates)
 }

@@ -128,7 +128,7 @@ async fn every_tls_check_verifies_against_a_ca_file() {
         ),
         ("own", "other.pem", named(NAME), "not trusted"),
         ("own", "missing.pem", named(NAME), "cannot read"),
-        ("own", "own.key", named(NAME), "no PEM certificate"),
+        ("own", "own.key", named(NAME), "no certificate"),
         ("own", "joined.pem", named(NAME), ""),
         ("own", "mixed.pem", named(NAME), ""),
         ("own", "cut.pem", named(NAME), "END CERTIFICATE"),

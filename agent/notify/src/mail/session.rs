@@ -12,7 +12,9 @@ use ha_os::source_ports;
 use lettre::Address;
 use lettre::transport::smtp::Error as SmtpError;
 use lettre::transport::smtp::authentication::{Credentials, DEFAULT_MECHANISMS, Mechanism};
-use lettre::transport::smtp::client::{AsyncSmtpConnection, AsyncTokioStream, TlsParameters};
+use lettre::transport::smtp::client::{
+    AsyncSmtpConnection, AsyncTokioStream, Certificate, CertificateStore, TlsParameters,
+};
 use lettre::transport::smtp::commands::{Data, Mail, Rcpt, Rset};
 use lettre::transport::smtp::extension::{ClientId, Extension, MailBodyParameter, MailParameter};
 use lettre::transport::smtp::response::Response;
@@ -56,11 +58,7 @@ impl Session {
             ));
         }
         let opportunistic = !with_login;
-        let tls = TlsParameters::builder(host.to_owned())
-            .dangerous_accept_invalid_certs(opportunistic)
-            .dangerous_accept_invalid_hostnames(opportunistic)
-            .build()
-            .map_err(|e| classify(&e))?;
+        let tls = tls_parameters(host, opportunistic)?;
         let started = session.connection.starttls(tls, hello);
         match within(timeouts.smtp_reply, started).await? {
             Ok(()) => Ok(session),
@@ -249,6 +247,21 @@ fn code(error: &SmtpError) -> Option<u16> {
 
 fn reply_text(error: &SmtpError) -> String {
     error.source().map(ToString::to_string).unwrap_or_default()
+}
+
+fn tls_parameters(host: &str, opportunistic: bool) -> Result<TlsParameters, DeliveryError> {
+    // The library's own store would miss certificates that the other channels trust.
+    let mut builder = TlsParameters::builder(host.to_owned())
+        .certificate_store(CertificateStore::None)
+        .dangerous_accept_invalid_certs(opportunistic)
+        .dangerous_accept_invalid_hostnames(opportunistic);
+    if !opportunistic {
+        for root in tls::roots()? {
+            let root = Certificate::from_der(root.to_vec()).map_err(|e| classify(&e))?;
+            builder = builder.add_root_certificate(root);
+        }
+    }
+    builder.build().map_err(|e| classify(&e))
 }
 
 fn classify(error: &SmtpError) -> DeliveryError {

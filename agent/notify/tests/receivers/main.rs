@@ -35,7 +35,8 @@ static TRUSTED: LazyLock<TlsAcceptor> = LazyLock::new(|| {
     let (acceptor, pem) = new_certificate();
     let dir = env!("CARGO_TARGET_TMPDIR");
     let path = format!("{dir}/notify-{}.pem", std::process::id());
-    std::fs::write(&path, pem).unwrap();
+    // The libraries' own readers skip a certificate after a byte order mark.
+    std::fs::write(&path, format!("\u{feff}{pem}")).unwrap();
     // SAFETY: the tests use IP addresses only, so no C code, such as the resolver, reads the
     // environment. Rust code takes a lock for that.
     unsafe {

@@ -2,13 +2,14 @@
 
 use crate::form::Form;
 use crate::live::is_access_denied;
+use crate::offload::offload;
 use crate::request::PageRequest;
 use crate::response::{self, HttpResponse, status_of};
 use crate::view::certificate::{self as view, Issuer};
 use crate::view::edit::sentence;
 use crate::view::fields::{FieldError, Fields};
+use ha_certificates::{FileError, Identity, Pfx};
 use ha_core::base::network::Network;
-use ha_core::base::pem::{self, PemError};
 use ha_proto::control::{EnableWebUiRequest, WebUiStatusReply, WebUiStatusRequest};
 use http::header::CONTENT_DISPOSITION;
 use http::{HeaderValue, StatusCode};
@@ -50,7 +51,8 @@ pub async fn show(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
 pub async fn submit(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
     let (issuer, values) = (issuer(request)?, request.form);
     enabled(request).await?;
-    let mut change = match change(issuer, values) {
+    let input = values.clone();
+    let mut change = match offload(move || change(issuer, &input)).await? {
         Ok(change) => change,
         Err(error) => return form(request, StatusCode::BAD_REQUEST, values, &[error]),
     };
@@ -97,16 +99,12 @@ fn issuer(request: &PageRequest<'_>) -> Result<Issuer, Status> {
 }
 
 fn change(issuer: Issuer, values: &Form) -> Result<EnableWebUiRequest, FieldError> {
-    let read = |field: &str, clean: fn(&[u8]) -> Result<String, PemError>| {
-        clean(values.get(field).as_bytes())
-            .map(String::into_bytes)
-            .map_err(|why| FieldError::new(field, sentence(&why.to_string())))
-    };
     let mut change = EnableWebUiRequest::default();
     match issuer {
         Issuer::Own => {
-            change.certificate = read("certificate", pem::chain)?;
-            change.key = read("key", pem::key)?;
+            let identity = identity(values)?;
+            change.certificate = identity.chain.into_bytes();
+            change.key = identity.key.into_bytes();
         }
         Issuer::BuiltIn => {
             let names = ha_core::base::list::words(values.get("names"));
@@ -119,6 +117,24 @@ fn change(issuer: Issuer, values: &Form) -> Result<EnableWebUiRequest, FieldErro
         }
     }
     Ok(change)
+}
+
+fn identity(values: &Form) -> Result<Identity, FieldError> {
+    let error = |field, why: FileError| FieldError::new(field, sentence(&why.to_string()));
+    let certificate = values.get("certificate").as_bytes();
+    if let Some(pfx) = Pfx::find(certificate) {
+        return pfx
+            .decrypt(values.exact("password"))
+            .map_err(|why| match why {
+                FileError::PfxPassword => error("password", why),
+                _ => error("certificate", why),
+            });
+    }
+    let key = values.get("key").as_bytes();
+    Ok(Identity {
+        chain: ha_certificates::chain(certificate).map_err(|why| error("certificate", why))?,
+        key: ha_certificates::key(key).map_err(|why| error("key", why))?,
+    })
 }
 
 fn form(

@@ -285,7 +285,7 @@ impl<'a> Edit<'a> {
             return Ok((edited, None));
         };
         let success = directory::accept(self.request, &mut self.state, &edited, &result)?;
-        Ok((edited, Some(test_result(&success, &result.skipped))))
+        Ok((edited, Some(test_result(&success, &result.unusable))))
     }
 
     /// Makes the edit, and shows its review or, once that is confirmed, applies it.

@@ -56,13 +56,9 @@ pub fn form(frame: Frame<'_>, issuer: Issuer, id: &str, fields: Fields<'_>) -> M
             @match issuer {
                 Issuer::Own => {
                     p { "All nodes use the certificate within seconds, and the cluster deletes its built-in CA. The services are not interrupted." }
-                    (fields.secret_file("certificate", "Certificate chain (PEM)", "The server's certificate comes first. It must allow server authentication, and list every name and address that users open."))
-                    (fields.secret_file("key", "Private key (PEM, without a password)", "The cluster stores the key encrypted and never shows it. After an error, choose both files again."))
-                    details {
-                        summary { "If you have a PFX file" }
-                        p { "Convert it with OpenSSL, choose " code { "web.pem" } " for both fields, and then delete that file." }
-                        pre.command { "openssl pkcs12 -in FILE.pfx -nodes -out web.pem" }
-                    }
+                    (fields.secret_file("certificate", "PFX file or certificate chain", "The certificate must allow server authentication, and list every name and address that users open. After an error, choose the files again."))
+                    (fields.password("password", "Password of the PFX file", "The cluster does not store it.", "new-password"))
+                    (fields.secret_file("key", "Private key (PEM, without a password)", "Not needed with a PFX file. The cluster stores the key encrypted and never shows it."))
                 }
                 Issuer::BuiltIn => {
                     p.note { "The cluster discards its current certificate. Every browser shows a warning until it trusts the new CA. The services are not interrupted." }

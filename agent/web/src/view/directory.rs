@@ -45,9 +45,9 @@ pub(super) fn test_fields(fields: Fields<'_>) -> Markup {
     }
 }
 
-pub fn test_result(success: &str, skipped: &[String]) -> Markup {
+pub fn test_result(success: &str, unusable: &[String]) -> Markup {
     html! {
         p #tested .note.good role="status" { (success) }
-        @for failure in skipped { p.note.skipped { "The test skipped a controller (" (failure) ")." } }
+        @for failure in unusable { p.note.unusable { "Cannot use the controller " (failure) "." } }
     }
 }

@@ -62,7 +62,7 @@ impl Fields<'_> {
         self.file(name, label, help, "")
     }
 
-    /// Renders a field for a text file. The script copies a chosen file into the text area, so the
+    /// Renders a field for a PEM file. The script copies a chosen file into the text area, so the
     /// agent needs no parser for multipart forms.
     pub fn file(&self, name: &str, label: &str, help: &str, text: &str) -> Markup {
         let control = html! {

@@ -33,7 +33,7 @@ fn domain_accounts_sign_in_through_a_failover_and_a_dead_controller() {
     let dead = cluster.topology().client(3);
     dead.unplug();
     let live = machine.ip4().to_string();
-    let dead_first = format!("{}, {live}", dead.ip4());
+    let dead_first = format!("{}, {live}, {live}:1636", dead.ip4());
     let ui = WebUi::start(&cluster);
 
     set_up(&ui, &controller, &live);
@@ -44,7 +44,8 @@ fn domain_accounts_sign_in_through_a_failover_and_a_dead_controller() {
     sign_in(&ui, ALICE, "admin");
     ui.visit("/edit/directory");
     test(&ui, &[("servers", &dead_first)]);
-    ui.wait_for(".skipped", "skipped a controller");
+    ui.wait_for(".unusable", &dead.ip4().to_string());
+    ui.wait_for(".unusable + .unusable", ":1636");
     ui.fail_over(&mut cluster);
     ui.submit(&[]);
     ui.visit("/settings");
@@ -88,7 +89,7 @@ fn set_up(ui: &WebUi, controller: &DomainController, server: &str) {
         &[
             ("domain", DOMAIN),
             ("servers", server),
-            ("admin", "print-admins"),
+            ("admin", "example\\print-admins"),
             ("operator", HOSTILE),
             ("viewer", "Domain Users"),
             ("history", "Print-History"),
@@ -97,13 +98,16 @@ fn set_up(ui: &WebUi, controller: &DomainController, server: &str) {
     ui.wait_for("#notes-ca .error", "does not trust");
     ui.inspect("directory-untrusted");
 
-    ui.write("input[type=file]", &controller.ca_file().to_string_lossy());
+    let binary_ca = controller.ca_file().with_extension("p7b");
+    ui.write("input[type=file]", &binary_ca.to_string_lossy());
     wait::until("the browser to read the file", SOON, || {
         let text = ui.value("ca");
         text.contains("CERTIFICATE").then_some(()).ok_or(text)
     });
     test(ui, &[]);
     ui.assert_field_error("operator", HOSTILE);
+    test(ui, &[("operator", "OTHER\\Print-Operators")]);
+    ui.wait_for("#notes-operator .error", "no security group");
     test(ui, &[("operator", "Print-Operators")]);
     ui.assert_field_error("viewer", "Domain Users");
     test(
@@ -114,6 +118,8 @@ fn set_up(ui: &WebUi, controller: &DomainController, server: &str) {
         ],
     );
     ui.wait_for("#notes-test_name .error", "none of these groups");
+    test(ui, &[("test_name", "dora@example.test")]);
+    ui.wait_for("#notes-test_password .error", "is disabled");
 
     // A test vouches only for the settings that it has used.
     test(ui, &[]);

@@ -173,7 +173,7 @@ fn replace_the_certificate(ui: &WebUi, cluster: &Cluster) {
     ui.submit(&[("certificate", truncated), ("key", truncated)]);
     ui.wait_for("main", "export the whole file again");
     ui.inspect("certificate-upload");
-    // One file has the key and the certificate, as after the conversion of a PFX file.
+    // One file has the key and the certificate.
     let create = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout - \
         -days 90 -subj /CN=print -addext subjectAltName=DNS:print";
     let created = cluster.machine(1).run(&["sh", "-c", create], SOON);
@@ -182,8 +182,46 @@ fn replace_the_certificate(ui: &WebUi, cluster: &Cluster) {
     ui.wait_for("h1", "The certificate was replaced");
     ui.visit("/settings");
     ui.wait_for("#certificate", "Your own certificate");
+    upload_as_pfx(ui, cluster, &pem);
     ui.visit("/settings/certificate/built-in");
     ui.inspect("certificate-built-in");
     ui.submit(&[("names", "print.example.com")]);
     ui.wait_for("h1", "The certificate was replaced");
+}
+
+fn upload_as_pfx(ui: &WebUi, cluster: &Cluster, pem: &str) {
+    let dir = tempfile::tempdir().expect("a directory");
+    let path = |name| dir.path().join(name).display().to_string();
+    let pfx = path("web.pfx");
+    std::fs::write(path("web.pem"), pem).expect("a file");
+    let export = format!(
+        "openssl pkcs12 -export -in {} -out {pfx} -passout pass:secret",
+        path("web.pem")
+    );
+    cluster
+        .machine(1)
+        .run(&["sh", "-c", &export], SOON)
+        .ok()
+        .expect("a PFX file");
+    ui.visit("/settings/certificate/own");
+    for (password, result) in [("mistyped", "Wrong password"), ("secret", "was replaced")] {
+        ui.write("input[type=file]", &pfx);
+        wait::until("the browser to read the file", SOON, || {
+            let text = ui.value("certificate");
+            text.contains("CERTIFICATE").then_some(()).ok_or(text)
+        });
+        ui.submit(&[("password", password)]);
+        ui.wait_for("main", result);
+    }
+    let password = path("password.txt");
+    std::fs::write(&password, "\u{feff}secret \r\n").expect("a file");
+    let enable = [
+        "ui",
+        "enable",
+        "--certificate",
+        &pfx,
+        "--password-file",
+        &password,
+    ];
+    cluster.cli(&enable).expect("an accepted PFX file");
 }

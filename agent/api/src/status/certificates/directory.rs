@@ -74,7 +74,7 @@ impl DirectoryCheck {
             let since = last.failing_since.unwrap_or(now);
             let faults = match result {
                 Ok(shown) => problems(shown, &BTreeSet::new(), RULE, wall),
-                Err(fault @ (Problem::Untrusted | Problem::Certificate(_))) => {
+                Err(fault @ Problem::Certificate(_)) => {
                     vec![fault.to_string()]
                 }
                 // A controller that restarts for its updates is no reason for an alert.
@@ -105,6 +105,7 @@ impl DirectoryCheck {
 mod tests {
     use super::*;
     use ha_core::model::directory::{DomainController, LDAPS_PORT};
+    use ha_directory::CertificateFault::Untrusted;
 
     #[test]
     fn only_a_passed_test_lasts_for_a_day() {
@@ -125,7 +126,7 @@ mod tests {
         let now = Instant::ZERO;
         for (result, warnings, is_repeated) in [
             (Ok(valid_for(29)), 1, true),
-            (Err(Problem::Untrusted), 1, true),
+            (Err(Problem::Certificate(Untrusted)), 1, true),
             (Err(Problem::TimedOut), 1, true),
             (Ok(valid_for(31)), 0, false),
         ] {

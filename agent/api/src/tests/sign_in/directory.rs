@@ -48,7 +48,6 @@ impl Domain {
             return Err(Unavailable(Vec::new()));
         }
         Ok(Connection {
-            skipped: Vec::new(),
             bind: Box::new(move |request| Box::pin(self.bind(request))),
         })
     }

@@ -7,11 +7,8 @@ use crate::form::Form;
 use crate::host::{DirectoryTest, DirectoryTestError, DirectoryTestResult};
 use crate::request::PageRequest;
 use crate::view::directory::{TEST_NAME, TEST_PASSWORD};
-use crate::view::sign_in::DIRECTORY_REFUSAL;
 use ha_config_edit::{EditError, Edited, GroupSids, Place};
-use ha_core::base::pem;
 use ha_core::model::directory::{Directory, Sid};
-use tonic::Code;
 
 /// The hidden field with the SIDs that the test has found.
 const SIDS: &str = "sids";
@@ -30,7 +27,7 @@ pub fn clean_ca(state: &mut Form) -> Result<(), Vec<EditError>> {
     if state.get("ca").is_empty() {
         return Ok(());
     }
-    let cleaned = pem::chain(state.get("ca").as_bytes());
+    let cleaned = ha_certificates::chain(state.get("ca").as_bytes());
     let former = state.get("was.ca").to_owned();
     state.set("ca", cleaned.clone().unwrap_or(former));
     cleaned
@@ -83,12 +80,10 @@ fn explain(node: &str, why: DirectoryTestError) -> Vec<EditError> {
         DirectoryTestError::Untrusted(reasons) => error(
             Place::Field("ca"),
             format!(
-                "The password was not sent, because {node} does not trust the controller's certificate ({reasons}). On a domain controller, open `certlm.msc`, and export your root CA from Trusted Root Certification Authorities as Base-64 encoded X.509. Then choose that file here."
+                "The password was not sent, because {node} does not trust the controller's certificate ({reasons}). On a domain controller, open `certlm.msc`, and export the CA that issued the controller's certificate, from Intermediate or Trusted Root Certification Authorities. Then choose that file here."
             ),
         ),
-        DirectoryTestError::Other(status) if status.code() == Code::Unauthenticated => {
-            error(Place::Field(TEST_PASSWORD), DIRECTORY_REFUSAL)
-        }
+        DirectoryTestError::Refused(reason) => error(Place::Field(TEST_PASSWORD), reason),
         DirectoryTestError::Other(status) => error(Place::Form, status.message()),
     }
 }

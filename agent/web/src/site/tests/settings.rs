@@ -53,12 +53,12 @@ async fn a_backup_passphrase_is_never_sent_back() {
 #[tokio::test]
 async fn a_private_key_is_never_sent_back() {
     const KEY: &str = "-----BEGIN+PRIVATE+KEY-----c2VjcmV0-----END+PRIVATE+KEY-----";
-    const CHAIN: &str = "-----BEGIN+CERTIFICATE-----QUJD-----END+CERTIFICATE-----";
+    let chain = &*ha_test_support::CA_CERTIFICATE.replace('+', "%2B");
     for (certificate, key, is_sent) in [
         ("", KEY, false),
         (KEY, "", false),
-        (CHAIN, &KEY[..40], false),
-        (CHAIN, KEY, true),
+        (chain, &KEY[..40], false),
+        (chain, KEY, true),
     ] {
         let agent = MockAgent::new();
         let form = format!("certificate={certificate}&key={key}");
