@@ -26,6 +26,8 @@ pub struct Catalogue {
     names: BTreeMap<String, Vec<String>>,
     /// The identifiers that each name could mean.
     meanings: BTreeMap<String, BTreeSet<String>>,
+    /// See [`Names::for_removal`].
+    is_for_removal: bool,
 }
 
 /// The identifiers of all objects that have the requested name.
@@ -37,7 +39,7 @@ pub fn server_title(backend: &str, machine: &str) -> String {
 }
 
 pub fn is_server_title(text: &str) -> bool {
-    text.contains(ON)
+    text.to_lowercase().contains(ON)
 }
 
 /// The event in display names, or its text if the agent sent no other wording.
@@ -72,6 +74,20 @@ impl Names {
             names.add_server(&server.backend, backend_name, &server.server, &server.node);
         }
         names
+    }
+
+    /// Requires the exact letter case of any text that could be an identifier. Otherwise a repeated
+    /// removal of `phoenix` would go on to remove another object that is named `Phoenix`.
+    pub fn for_removal(mut self) -> Names {
+        for catalogue in [
+            &mut self.servers,
+            &mut self.services,
+            &mut self.backends,
+            &mut self.virtual_ips,
+        ] {
+            catalogue.is_for_removal = true;
+        }
+        self
     }
 
     /// `node` is empty for a server that is not on a node.
@@ -159,6 +175,7 @@ impl Catalogue {
 
     /// Makes `name` known without showing it.
     fn accept(&mut self, identifier: &str, name: &str) {
+        self.names.entry(identifier.to_owned()).or_default();
         let meanings = self.meanings.entry(name.to_owned()).or_default();
         meanings.insert(identifier.to_owned());
     }
@@ -169,20 +186,40 @@ impl Catalogue {
         name.map_or(identifier, String::as_str)
     }
 
-    /// The identifier that a user means by `text`. An identifier wins over a name, and an unknown
-    /// text is returned unchanged.
+    /// The identifier that a user means by `text`. An identifier wins over a name, and a name over
+    /// one in another letter case. An unknown text is returned unchanged.
     pub fn identifier<'a>(&'a self, text: &'a str) -> Result<&'a str, Ambiguous> {
         if self.names.contains_key(text) {
             return Ok(text);
         }
-        let Some(meanings) = self.meanings.get(text) else {
-            return Ok(text);
+        let meanings = match self.meanings.get(text) {
+            Some(exact) => exact.iter().collect(),
+            None if self.is_for_removal && is_identifier(text) => BTreeSet::new(),
+            None => self.meanings_in_any_case(text),
         };
         match meanings.first() {
             Some(only) if meanings.len() == 1 => Ok(only),
-            _ => Err(Ambiguous(meanings.iter().cloned().collect())),
+            Some(_) => Err(Ambiguous(meanings.into_iter().cloned().collect())),
+            None => Ok(text),
         }
     }
+
+    /// Identifiers count too, because `PRINT` may mean `print` as well as the object named `Print`.
+    fn meanings_in_any_case(&self, text: &str) -> BTreeSet<&String> {
+        // Unlike lower case, upper case makes `Straße` equal to `STRASSE`.
+        let text = text.to_uppercase();
+        let matches = |known: &String| known.to_uppercase() == text;
+        let named = self.meanings.iter().filter(|(name, _)| matches(name));
+        let identifiers = self.names.keys().filter(|known| matches(known));
+        named
+            .flat_map(|(_, meanings)| meanings)
+            .chain(identifiers)
+            .collect()
+    }
+}
+
+fn is_identifier(text: &str) -> bool {
+    text.split('/').all(ha_config::is_name)
 }
 
 #[cfg(test)]
@@ -225,6 +262,39 @@ mod tests {
         assert_eq!(services.identifier("b"), Ok("b"));
         assert!(services.identifier("Print").is_err());
         assert_eq!(["a", "b"].map(|id| services.name(id)), ["a", "b"]);
+    }
+
+    #[test]
+    fn letter_case_matters_only_between_similar_names() {
+        let mut services = Catalogue::default();
+        for (identifier, name) in [
+            ("a", "Scan"),
+            ("b", "SCAN"),
+            ("c", "Print"),
+            ("print", "Büro Straße"),
+        ] {
+            services.add(identifier, name);
+        }
+        for (text, meaning) in [
+            ("BÜRO STRASSE", Some("print")),
+            ("Scan", Some("a")),
+            ("scan", None),
+            ("print", Some("print")),
+            ("PRINT", None),
+        ] {
+            assert_eq!(services.identifier(text).ok(), meaning, "{text}");
+        }
+        assert!(is_server_title("PHOENIX ON N1"));
+    }
+
+    #[test]
+    fn a_removed_identifier_does_not_lead_to_a_similar_name() {
+        assert_eq!(site().backends.identifier("phoenix"), Ok("best"));
+        let names = site().for_removal();
+        assert_eq!(names.backends.identifier("phoenix"), Ok("phoenix"));
+        assert_eq!(names.backends.identifier("Phoenix"), Ok("best"));
+        assert_eq!(names.servers.identifier("best/P-1"), Ok("best/P-1"));
+        assert_eq!(names.servers.identifier("phoenix on N1"), Ok("best/p-1"));
     }
 
     #[test]

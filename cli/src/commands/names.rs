@@ -44,6 +44,13 @@ pub(super) async fn prepare(ctx: &mut Context, command: &mut Command) -> Result<
             | Command::ClearSticky { .. }
             | Command::Rebalance(_)
     );
+    let is_removal = matches!(
+        command,
+        Command::Service(ServiceCommand::Edit(ServiceEdit::Remove(_)))
+            | Command::Server(ServerCommand::Remove { .. })
+            | Command::Port(PortCommand::Remove(_))
+            | Command::Check(CheckCommand::Remove { .. })
+    );
     let argument = argument(command);
     let shows_names = ctx.is_for_person() && (lists_servers || argument.is_some());
     let argument = argument.filter(|(kind, text)| match kind {
@@ -65,7 +72,10 @@ pub(super) async fn prepare(ctx: &mut Context, command: &mut Command) -> Result<
         // With identifiers, the command may still work, and otherwise reports its own failure.
         Err(_) => return Ok(()),
     };
-    let names = Names::of(&status);
+    let mut names = Names::of(&status);
+    if is_removal {
+        names = names.for_removal();
+    }
     if let Some((kind, text)) = argument {
         *text = resolve(&status, &names, kind, text)?;
     }
@@ -179,7 +189,7 @@ fn server(names: &Names, text: &str) -> Result<String, Failure> {
     let path = identifier(&names.servers, text)?;
     if is_server_title(&path) {
         let failure = Failure::new(Exit::NotFound, format!("unknown server \"{text}\""));
-        return Err(failure.remedy("write its name exactly as `ha-cli status` shows it"));
+        return Err(failure.remedy("write its name as `ha-cli status` shows it"));
     }
     Ok(path)
 }

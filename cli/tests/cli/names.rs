@@ -2,7 +2,7 @@
 
 use crate::common::{Mock, sample_status};
 use crate::width::on_terminal;
-use ha_proto::control::{DisplayName, Endurance};
+use ha_proto::control::{ConfigVersion, DisplayName, Endurance};
 
 /// Phoenix is up on node-1, and is warming up on node-2.
 fn site() -> Mock {
@@ -85,10 +85,34 @@ fn a_target_with_a_slash_accepts_the_name_of_its_backend() {
             (format!("node-2/{name}"), "node-2/app"),
             (format!("{name}/beta"), "app/beta"),
             (format!("{name} on node-2"), "app/beta"),
+            (format!("{name} on node-2").to_uppercase(), "app/beta"),
+            (format!("node-2/{name}").to_lowercase(), "node-2/app"),
             ("node-2/app".to_owned(), "node-2/app"),
         ] {
             assert_eq!(mock.json(&["drain", &typed]).1["target"], meant, "{typed}");
         }
+    }
+}
+
+#[test]
+fn a_removal_needs_the_exact_case_of_a_possible_identifier() {
+    let mock = site();
+    let text = "cluster.name = 'site'
+        [[backend]]
+        name = 'app'
+        server = [{ name = 'alpha', node = 'node-1' }, { name = 'beta', node = 'node-2' }]";
+    mock.state().history = vec![ConfigVersion {
+        version: sample_status().config_version,
+        text: text.into(),
+        ..ConfigVersion::default()
+    }];
+    for (server, code) in [
+        ("phoenix/beta", 7),
+        ("Phoenix/beta", 0),
+        ("phoenix on node-2", 0),
+    ] {
+        mock.run(&["server", "remove", server, "--dry-run"])
+            .assert_code(code);
     }
 }
 

@@ -55,7 +55,8 @@ pub async fn show(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
 /// A search for a display name, in place of which the log has an identifier.
 struct NameSearch<'a> {
     names: &'a Names,
-    name: &'a str,
+    /// In upper case.
+    name: String,
     identifier: &'a str,
 }
 
@@ -66,14 +67,19 @@ impl<'a> NameSearch<'a> {
         let identifier = meanings.find(|found| *found != name)?;
         Some(NameSearch {
             names,
-            name,
+            name: name.to_uppercase(),
             identifier,
         })
     }
 
     /// The identifier can be part of another word, so it only selects the lines to parse.
     fn finds(&self, line: &str) -> bool {
-        let shows_name = |entry: Entry| entry.in_plain_words(self.names).contains(self.name);
+        let shows_name = |entry: Entry| {
+            entry
+                .in_plain_words(self.names)
+                .to_uppercase()
+                .contains(&self.name)
+        };
         line.contains(self.identifier) && serde_json::from_str(line).is_ok_and(shows_name)
     }
 }
@@ -139,10 +145,12 @@ mod tests {
     fn a_name_finds_only_the_entries_that_show_it() {
         let mut names = Names::default();
         names.add_server("auth", "Sign-in", "s", "n1");
-        let search = NameSearch::of(&names, "Sign-in").unwrap();
         let line = |text| format!(r#"{{"n":1,"at":"","kind":"admin","by":"","text":"{text}"}}"#);
-        assert!(search.finds(&line("server auth/s is set to drain")));
-        assert!(!search.finds(&line("authority 1 signs")));
+        for name in ["Sign-in", "sign-in", "SIGN-IN ON N1"] {
+            let search = NameSearch::of(&names, name).unwrap();
+            assert!(search.finds(&line("server auth/s is set to drain")));
+            assert!(!search.finds(&line("authority 1 signs")));
+        }
     }
 
     #[test]
