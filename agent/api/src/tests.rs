@@ -11,6 +11,7 @@ mod notify_attempts;
 mod outage_history;
 mod problems;
 mod rebalance;
+mod removal;
 mod repair;
 mod replication;
 mod restarts;

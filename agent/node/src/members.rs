@@ -5,7 +5,7 @@ use crate::consensus::{Consensus, ProposeError};
 use crate::driver::DriverHandle;
 use crate::environment::Clock;
 use ha_core::base::id::NodeId;
-use ha_core::control::controller::{LagPolicy, VoterChangeRefusal};
+use ha_core::control::controller::{LagPolicy, RaftRole, VoterChangeRefusal};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use thiserror::Error;
@@ -13,6 +13,9 @@ use thiserror::Error;
 /// Time for a new leader to get a reply from every live voter: several heartbeats.
 const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// How long after the first refusal a leader may begin another attempt.
+const RETRY_FOR: Duration = Duration::from_secs(3);
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The parts of the leader that a membership change needs.
 pub struct Members<'a, R: Runtime> {
@@ -41,8 +44,11 @@ impl<R: Runtime> Members<'_, R> {
     /// # Errors
     /// See [`MembershipError`].
     pub async fn remove(&self, id: NodeId, behind: LagPolicy) -> Result<(), MembershipError> {
-        self.wait_for_majority_without(id, behind).await?;
-        Ok(self.consensus.remove(id).await?)
+        self.retry_while_leading(|| async {
+            self.wait_for_majority_without(id, behind).await?;
+            Ok(self.consensus.remove(id).await?)
+        })
+        .await
     }
 
     /// Makes a learner a voter.
@@ -50,12 +56,33 @@ impl<R: Runtime> Members<'_, R> {
     /// # Errors
     /// See [`MembershipError`].
     pub async fn promote(&self, id: NodeId) -> Result<(), MembershipError> {
-        let news = self.consensus.raft_status();
-        let mut voters: BTreeSet<NodeId> = news.voters.iter().flatten().copied().collect();
-        voters.insert(id);
-        self.wait_for_fresh_replies().await;
-        self.may_change_to(voters, LagPolicy::IsMissing).await?;
-        Ok(self.consensus.promote(id).await?)
+        self.retry_while_leading(|| async {
+            let news = self.consensus.raft_status();
+            let mut voters: BTreeSet<NodeId> = news.voters.iter().flatten().copied().collect();
+            voters.insert(id);
+            self.wait_for_fresh_replies().await;
+            self.may_change_to(voters, LagPolicy::IsMissing).await?;
+            Ok(self.consensus.promote(id).await?)
+        })
+        .await
+    }
+
+    /// After a pause, Raft refuses a leader's changes until a quorum has answered it again. Each
+    /// attempt must repeat its checks, because a voter may have failed in that pause.
+    async fn retry_while_leading<F>(&self, attempt: impl Fn() -> F) -> Result<(), MembershipError>
+    where
+        F: Future<Output = Result<(), MembershipError>>,
+    {
+        let mut result = attempt().await;
+        let deadline = self.clock.now() + RETRY_FOR;
+        while result == Err(ProposeError::NotLeader(None).into()) && self.clock.now() < deadline {
+            self.clock.sleep(RETRY_INTERVAL).await;
+            if self.consensus.raft_status().role != RaftRole::Leader {
+                break;
+            }
+            result = attempt().await;
+        }
+        result
     }
 
     /// Retries for a while, because a new leader does not know yet which voters are live and
