@@ -80,7 +80,12 @@ impl Api {
             config: ConfigService::new(cx.clone(), node_checks.clone()),
             node_checks,
             cross_checks: Arc::new(CrossChecks::new(cx.clone(), searches.clone())),
-            failovers: Arc::new(Failovers::new(cx.clone(), counters.clone(), observations)),
+            failovers: Arc::new(Failovers::new(
+                cx.clone(),
+                counters.clone(),
+                observations,
+                outage_history.clone(),
+            )),
             journal: Arc::new(JournalService::new(cx.clone(), journal.clone(), searches)),
             membership: Membership::new(cx.clone()),
             sessions: SessionService::new(cx.clone()),
@@ -155,12 +160,9 @@ impl Api {
         self.spawn("removed", meet::stop_if_removed(cx()));
         self.spawn("recheck", meet::recheck_membership(cx()));
         self.spawn("counters", counter_sync.clone().run());
-        let outage_history = self.outage_history.clone();
         self.spawn(
             "failovers",
-            failovers::record_failovers(self.failovers.clone(), move |seen| {
-                outage_history.on_seen(seen)
-            }),
+            failovers::record_failovers(self.failovers.clone()),
         );
         BackgroundTasks {
             outage_history: self.outage_history.clone(),

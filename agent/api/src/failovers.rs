@@ -5,6 +5,7 @@ use crate::context::{Context, internal_command};
 use crate::counters::CounterService;
 use crate::error::RequestError;
 use crate::observations::{Observations, TrafficSnapshot};
+use crate::outage_history::OutageHistory;
 use futures_util::future::join;
 use ha_core::base::id::{NodeId, ServerId};
 use ha_core::base::sync::lock;
@@ -12,7 +13,7 @@ use ha_core::base::time::Timestamp;
 use ha_core::base::units::millis;
 use ha_core::control::controller::ControllerSettings;
 use ha_core::control::failover_report::recorder::{
-    OBSERVATION_RETENTION, Observation, PROBE_TIMEOUT,
+    OBSERVATION_RETENTION, Observation, ObservationKind, PROBE_TIMEOUT,
 };
 use ha_core::control::failover_report::{
     ClockReading, OwnerChange, ServerLoss, Takeovers, concerns_takeover, missed_since, moved,
@@ -48,6 +49,7 @@ pub(crate) struct Failovers {
     cx: Arc<Context>,
     counters: Arc<CounterService>,
     observations: Arc<Observations>,
+    history: Arc<OutageHistory>,
     takeovers: Mutex<Takeovers>,
 }
 
@@ -56,12 +58,14 @@ impl Failovers {
         cx: Arc<Context>,
         counters: Arc<CounterService>,
         observations: Arc<Observations>,
+        history: Arc<OutageHistory>,
     ) -> Self {
         Failovers {
             takeovers: Mutex::new(Takeovers::new(cx.member.id)),
             cx,
             counters,
             observations,
+            history,
         }
     }
 
@@ -72,9 +76,27 @@ impl Failovers {
         }
     }
 
+    /// The recorder's count includes the sessions of former owners, which outlast this node's release.
+    fn omit_passed_sessions(&self, seen: &mut Observation) {
+        if let ObservationKind::Releasing { sessions, .. } = &mut seen.kind {
+            let passed = self.cx.consensus.carry_over().next_owner.passed();
+            let counted = passed
+                .values()
+                .filter(|c| c.session.is_some_and(|s| s.uses_slot));
+            *sessions = sessions.saturating_sub(counted.count() as u32);
+        }
+    }
+
     fn follow_takeovers(&self, seen: Observation) {
         let facts = self.cx.consensus.facts();
         let timing = SegmentTiming::of(self.cx.consensus.grant_length());
+        let silence = match seen.kind {
+            ObservationKind::Survived {
+                after: Some((_, ago)),
+                ..
+            } => ago + timing.round,
+            _ => Duration::ZERO,
+        };
         let sessions_of = |node| {
             if node == self.cx.member.id {
                 self.cx
@@ -82,7 +104,8 @@ impl Failovers {
                     .has_kept_sessions_since(seen.at)
                     .then_some(0)
             } else {
-                self.observations.sessions_of(node)
+                self.observations
+                    .sessions_of(node, seen.at.saturating_sub(silence))
             }
         };
         lock(&self.takeovers).on_seen(seen, self.now(), &facts, timing, sessions_of);
@@ -92,6 +115,11 @@ impl Failovers {
     async fn report_takeover(&self) {
         if lock(&self.takeovers).is_empty() {
             return;
+        }
+        let split_brains = lock(&self.takeovers).judge(|at| self.history.verdict(at));
+        for text in split_brains {
+            tracing::warn!("{text}");
+            self.cx.consensus.note_survivor_event(text);
         }
         let (cx, now) = (&self.cx, self.cx.env.clock.now());
         let has_quorum = cx.driver.ask(move |c| c.has_lost_quorum(now)).await == Some(false);
@@ -173,17 +201,6 @@ impl Failovers {
         let (from, to) = (id(from), id(to));
         let known = self.observations.accounts(self.cx.member.id);
         let accounts: Vec<_> = known.iter().map(|(account, _)| account.clone()).collect();
-        // The sessions that former owners are finishing are not lost.
-        let next_owner = &self.cx.consensus.carry_over().next_owner;
-        let lost_by = |node: NodeId| {
-            let carried = next_owner.sessions_by_node().remove(&node).unwrap_or(0);
-            let open = self.observations.sessions_of(node);
-            open.map(|open| open.saturating_sub(carried))
-        };
-        let passed = next_owner.passed();
-        let passed_on = passed
-            .values()
-            .filter(|c| Some(c.node) != from && c.session.is_some_and(|s| s.uses_slot));
         let change = OwnerChange {
             facts,
             from,
@@ -193,8 +210,6 @@ impl Failovers {
             accounts: &accounts,
             lease: settings.lease,
             lease_every: settings.lease_answered_every,
-            sessions: from.and_then(lost_by),
-            passed_on: passed_on.count() as u32,
         };
         let held = change.held_at(now);
         let has_reported = |node: &NodeId| {
@@ -226,6 +241,7 @@ impl Failovers {
         if let Some(before) = before.filter(|b| b.gap.is_some() && timeline.gap.is_none()) {
             timeline = FailoverTimeline::clone(before);
         }
+        timeline.sessions = timeline.sessions.or(before.and_then(|b| b.sessions));
         // A later owner may complete the report, and cannot know that the sessions resumed.
         let has_resumed = before.is_some_and(|course| course.sessions == Some(0))
             || (to == Some(self.cx.member.id) && self.cx.data_plane.has_kept_sessions_since(held));
@@ -369,14 +385,15 @@ fn failover(report: &FailoverReport) -> pb::Failover {
 }
 
 /// Records this node's observations, and completes failover reports while it is the leader.
-pub(crate) async fn record_failovers(service: Arc<Failovers>, on_seen: impl Fn(Observation)) {
+pub(crate) async fn record_failovers(service: Arc<Failovers>) {
     let Some(mut observed) = service.cx.driver.observations() else {
         return;
     };
     let (cx, observations) = (&service.cx, &service.observations);
     let noting = async {
-        while let Some(observation) = observed.recv().await {
-            on_seen(observation);
+        while let Some(mut observation) = observed.recv().await {
+            service.omit_passed_sessions(&mut observation);
+            service.history.on_seen(observation);
             service.follow_takeovers(observation);
             if observations.record(cx.env.clock.now(), observation) {
                 let prober = Box::pin(probe_vip(service.clone()));

@@ -108,9 +108,17 @@ impl Observations {
         std::iter::once((own, None)).chain(others).collect()
     }
 
-    /// The open sessions that a member last reported.
-    pub(crate) fn sessions_of(&self, node: NodeId) -> Option<u32> {
-        lock(&self.0).others.get(&node).map(|other| other.sessions)
+    /// The open sessions of a member that failed after `since`. It may have restarted meanwhile.
+    pub(crate) fn sessions_of(&self, node: NodeId, since: Instant) -> Option<u32> {
+        let state = lock(&self.0);
+        let latest = state.others.get(&node).map(|other| other.sessions);
+        let at_loss = state.own.all().filter_map(|seen| match seen.kind {
+            ObservationKind::LastSessions(of, count) if of == node && seen.at >= since => {
+                Some(count)
+            }
+            _ => None,
+        });
+        at_loss.chain(latest).max()
     }
 
     pub(crate) fn add_snapshot(&self, moment: TrafficSnapshot) {
@@ -141,6 +149,16 @@ impl Observations {
         let mut state = lock(&self.0);
         state.own.forget(now);
         state.own.note(observation);
+        if let ObservationKind::LastHeard(leader) | ObservationKind::Disconnected(leader) =
+            observation.kind
+            && let Some(other) = state.others.get(&leader)
+        {
+            let kind = ObservationKind::LastSessions(leader, other.sessions);
+            state.own.note(Observation {
+                kind,
+                ..observation
+            });
+        }
         state.vip_monitor.on_seen(now, observation.kind)
     }
 

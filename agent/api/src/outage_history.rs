@@ -14,7 +14,7 @@ use ha_core::base::sync::lock;
 use ha_core::base::time::{Instant, Timestamp};
 use ha_core::control::failover_report::ClockReading;
 use ha_core::control::failover_report::recorder::Observation;
-use ha_core::control::outage_history::{Observer, SAMPLE_EVERY, Sample, Tenure};
+use ha_core::control::outage_history::{ClaimVerdict, Observer, SAMPLE_EVERY, Sample, Tenure};
 use ha_core::state::Facts;
 use ha_core::state::command::Command;
 use ha_core::state::outage_history::FIRST_VERSION;
@@ -55,6 +55,10 @@ impl OutageHistory {
 
     pub(crate) fn on_seen(&self, seen: Observation) {
         lock(&self.observer).on_seen(seen);
+    }
+
+    pub(crate) fn verdict(&self, took_over_at: Instant) -> ClaimVerdict {
+        lock(&self.observer).verdict(took_over_at)
     }
 
     /// Returns a function that reads the time which all nodes use for the history.

@@ -272,6 +272,15 @@ impl TestCluster {
         self.network.block_inbound(self.machines[&number].member.id);
     }
 
+    /// On a segment of its own, a node reaches none of `servers`, and may become a second owner.
+    pub fn set_own_segment(&self, number: u8, is_apart: bool, servers: &[IpAddr]) {
+        let machine = &self.machines[&number];
+        *machine.has_own_segment.lock().unwrap() = is_apart;
+        for server in servers {
+            machine.set_failing(*server, is_apart);
+        }
+    }
+
     pub fn set_fence_minimum(&self, number: u8, minimum: Duration) {
         *self.machines[&number].fence_minimum.lock().unwrap() = minimum;
     }

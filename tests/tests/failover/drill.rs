@@ -1,8 +1,10 @@
 //! `ha-cli drill`: complete, interrupted, abandoned, refused, on two servers and under systemd.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use ha_tests::booted::{Booted, Switch};
+use ha_tests::carry_over::{self, Connection};
 use ha_tests::cluster::{Cluster, Plan, agent_program, cli_program};
 use ha_tests::drill::{Drill, assert_passed, supervised};
 use ha_tests::observer::Observer;
@@ -282,3 +284,36 @@ frontend = [{ name = "f", virtual_ip = "v", listeners = [5022], backend = "b" }]
 name = "b"
 server = [{ name = "s", address = "10.79.0.1", port = 9 }]
 "#;
+
+/// Each old owner has handed over before, and runs again when its report is written.
+#[test]
+#[ignore = "end-to-end test: use tests/run"]
+fn the_reports_count_the_sessions_that_a_drill_cuts() {
+    require_root!();
+    let mut cluster = Cluster::start(supervised(carry_over::plan("kernel", &[1, 2, 3])));
+    let owner = carry_over::wait_for_fault_tolerance(&cluster);
+    let mut cut = 0;
+    for (step, lost) in [("handover", 0), ("suspend", 9), ("kill", 9)] {
+        let client = cluster.topology().client(1);
+        let from = SocketAddr::new(client.ip(), 0);
+        let connect = |_| Connection::open(client.namespace(), from, cluster.address());
+        let open: Result<Vec<_>, _> = (0..9).map(connect).collect();
+        let mut open = open.expect("nine connections");
+        // The owner sends its count to the other nodes once a second.
+        std::thread::sleep(Duration::from_secs(2));
+        Drill::start(&cluster, owner, "json", &["--step", step]).finish(&mut cluster);
+        open.retain_mut(|connection| connection.exchange(1).is_ok());
+        assert_eq!(9 - open.len(), lost, "{step}");
+        cut += lost as u64;
+        wait::until(&format!("{cut} lost sessions after {step}"), SOON, || {
+            let all = cluster.cli_json(&["failovers"])?;
+            let reports = all["failovers"].as_array().into_iter().flatten();
+            let moves = reports.filter(|report| report["kind"] == "holder");
+            let counts = Vec::from_iter(moves.map(|report| report["sessions_lost"].as_u64()));
+            let total: Option<u64> = counts.iter().copied().sum();
+            (total == Some(cut))
+                .then_some(())
+                .ok_or(format!("{counts:?}"))
+        });
+    }
+}

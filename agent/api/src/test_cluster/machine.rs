@@ -71,6 +71,8 @@ pub struct Machine {
     pub timers: Mutex<Option<ha_core::model::StoredTimers>>,
     pub fence_minimum: Mutex<Duration>,
     pub clock_ahead: Mutex<Duration>,
+    /// The machine reaches some host, but not the segment of the other machines.
+    pub has_own_segment: Mutex<bool>,
     dir: tempfile::TempDir,
     log: Arc<disk::Disk>,
     trust: OnceLock<Arc<TrustStore>>,
@@ -86,6 +88,7 @@ impl Machine {
             timers: Mutex::default(),
             fence_minimum: Mutex::default(),
             clock_ahead: Mutex::default(),
+            has_own_segment: Mutex::default(),
             dir: tempfile::tempdir().unwrap(),
             log: Arc::default(),
             trust: OnceLock::new(),
@@ -172,6 +175,9 @@ impl Addresses for Machine {
 
     /// Fails the test if another machine still answers for the VIP.
     fn hold(&self, until: Instant, _: bool) {
+        if *lock(&self.has_own_segment) {
+            return;
+        }
         let me = self.member.id;
         assert_eq!(vip_owner().unwrap_or(me), me, "two nodes own the VIP");
         LEASE.set(Some((me, until)));
@@ -194,7 +200,8 @@ impl Addresses for Machine {
     fn query_segment(&self, _: SegmentQuery) -> Boxed<SegmentAnswer> {
         Box::pin(std::future::ready(SegmentAnswer {
             is_live: true,
-            vip_answered: vip_owner().is_some_and(|owner| owner != self.member.id),
+            vip_answered: !*lock(&self.has_own_segment)
+                && vip_owner().is_some_and(|owner| owner != self.member.id),
             has_member_mac: true,
             paths: None,
         }))

@@ -1,5 +1,7 @@
 //! The outage history, compared with the faults that a test causes.
 
+mod split_brain;
+
 use super::*;
 use crate::test_cluster::PausedClock;
 use ha_core::base::version::RecordVersion;

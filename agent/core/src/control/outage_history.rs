@@ -5,12 +5,14 @@
 //!   Recorder ----exact times------------^
 //! ```
 
+mod claims;
 mod clock;
 mod isolation;
 mod periods;
 mod planned;
 mod sample;
 
+pub use claims::ClaimVerdict;
 pub use clock::HistoryClock;
 pub use periods::{Period, periods};
 pub use sample::{Sample, Tenure};
@@ -23,6 +25,7 @@ use crate::routing::view::Routes;
 use crate::state::outage_history::{
     Evidence, FIRST_VERSION, Finding, Report, Service, ServiceState, Span, Timeline,
 };
+use claims::Claims;
 use isolation::Isolation;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -72,6 +75,7 @@ pub struct Observer {
     has_lost_network: bool,
     leader_heard_at: Instant,
     isolation: Isolation,
+    claims: Claims,
     has_unreported_hang: bool,
     next_hang_report: Instant,
 }
@@ -89,6 +93,7 @@ impl Observer {
             }
             (ObservationKind::VipCheckPassed, _) => self.is_application_failing = false,
             (ObservationKind::Survived { after, is_measured }, _) => {
+                self.claims.on_takeover(seen.at);
                 let measured = after.filter(|_| is_measured);
                 self.last_beacon_at = measured.map(|(_, ago)| seen.at.saturating_sub(ago));
             }
@@ -163,7 +168,10 @@ impl Observer {
             }
         }
         (self.covered, self.tenure) = (Some(from), sample.tenure);
-        self.last_beacon_at = None;
+        let last_beacon_at = self.last_beacon_at.take();
+        if self.claims.step(sample, last_beacon_at, &mut self.pending) {
+            self.revision += 1;
+        }
         self.has_lost_network = false;
         let services = self.pending.len();
         self.pending.values_mut().for_each(|t| t.limit(services));
@@ -278,7 +286,7 @@ impl Observer {
             (Some(state), _) => (Evidence::Silence, state),
         };
         self.add_to_all(sample, from.wall, start.wall, finding);
-        // The beacons prove the outage, even if the old owner believed that it was serving.
+        // The beacons overrule an old owner that believed it was serving, unless `claims` refutes them.
         if let (Tenure::Owner(_) | Tenure::Survivor(_), Some(at)) = (tenure, self.last_beacon_at) {
             // A last heartbeat near that beacon is the same moment, and must not split the row.
             let is_near = (at - from.boot).max(from.boot - at) <= SAMPLE_EVERY;
@@ -483,6 +491,11 @@ impl Observer {
         self.gap > Some(ServiceState::Failover)
     }
 
+    /// The verdict on this node's takeover as a survivor at that time.
+    pub fn verdict(&self, took_over_at: Instant) -> ClaimVerdict {
+        self.claims.verdict(took_over_at)
+    }
+
     pub const fn revision(&self) -> u64 {
         self.revision
     }
@@ -490,7 +503,7 @@ impl Observer {
     pub fn report(&self) -> Report {
         let pending = self.pending.iter().filter(|(_, t)| !t.spans.is_empty());
         pending
-            .map(|(service, t)| (service.clone(), t.spans.clone()))
+            .map(|(service, t)| (service.clone(), self.claims.reportable(t)))
             .collect()
     }
 

@@ -140,6 +140,12 @@ impl<R: Runtime> Consensus<R> {
             .add_episode(Command::ReportTakeover(takeover.into()));
     }
 
+    /// Queues an event for the leader, which records the same text only once.
+    pub fn note_survivor_event(&self, text: String) {
+        let kind = EVENT_KIND.to_owned();
+        self.backlog.add_episode(Command::Note { kind, text });
+    }
+
     /// Handles [`Call::Merge`].
     pub(super) fn receive_backlog(&self, body: &[u8]) -> io::Result<()> {
         let stamped: StampedCommand = ha_format::decode(CURRENT, body)?;
@@ -204,8 +210,7 @@ impl<R: Runtime> Consensus<R> {
                 span(millis(clock.now().saturating_since(began))),
                 facts.config_version
             );
-            let kind = EVENT_KIND.to_owned();
-            self.backlog.add_episode(Command::Note { kind, text });
+            self.note_survivor_event(text);
         }
     }
 

@@ -7,6 +7,7 @@
 //! whose kernel answers the probes while its proxy serves nobody.
 
 mod first_failure;
+mod lost_sessions;
 
 use super::{ClockReading, NodeObservations};
 use crate::base::id::{Epoch, NodeId};
@@ -39,10 +40,6 @@ pub struct OwnerChange<'a> {
     pub accounts: &'a [NodeObservations],
     pub lease: Duration,
     pub lease_every: Duration,
-    /// The old owner's last known session count.
-    pub sessions: Option<u32>,
-    /// The sessions that the old owner only passed on. Its count at the release includes them.
-    pub passed_on: u32,
 }
 
 /// An observation and its observer.
@@ -123,20 +120,12 @@ impl OwnerChange<'_> {
         lines.extend(self.lease_expiry_entry(now, &seen, end));
         lines.sort_by_key(|(at, _)| *at);
         let before = lines.len().saturating_sub(LINES_MAX);
-        let let_go = seen.iter().rev().find_map(|s| match s.sight {
-            ObservationKind::Releasing { sessions, .. }
-                if Some(s.by) == self.from && s.at <= end =>
-            {
-                Some(sessions.saturating_sub(self.passed_on))
-            }
-            _ => None,
-        });
         FailoverTimeline {
             began: now.wall_at(began),
             gap,
             // Connections to local ports are not counted.
-            sessions: let_go
-                .or(self.sessions)
+            sessions: self
+                .lost_sessions(&seen, held)
                 .filter(|_| !self.facts.config.is_failover_only()),
             moved: None,
             unheard: Vec::new(),
@@ -313,7 +302,10 @@ impl OwnerChange<'_> {
                 "saw the check of its application fail".to_owned()
             }
             ObservationKind::VipCheckPassed => "saw the check of its application pass".to_owned(),
-            ObservationKind::CheckFailed(_) | ObservationKind::Survived { .. } => return None,
+            ObservationKind::CheckFailed(_)
+            | ObservationKind::Survived { .. }
+            | ObservationKind::MetOwner(_)
+            | ObservationKind::LastSessions(..) => return None,
         })
     }
 }

@@ -43,6 +43,8 @@ pub struct Recorder {
     holds: Option<Epoch>,
     is_survivor: bool,
     last_owner: LastOwner,
+    /// The owner with quorum whose beacon the controller is handling.
+    beacon_from: Option<NodeId>,
     last_step: Instant,
     /// When this node released the VIP as a survivor, until that drop is confirmed.
     yielded_at: Option<Instant>,
@@ -74,6 +76,7 @@ impl Recorder {
             holds: None,
             is_survivor: false,
             last_owner: LastOwner::default(),
+            beacon_from: None,
             last_step: Instant::ZERO,
             yielded_at: None,
             answered: BTreeMap::new(),
@@ -123,6 +126,9 @@ impl Recorder {
                 self.sessions = counts.values().fold(0, |sum, n| sum.saturating_add(*n));
             }
             Event::Beacon { beacon, .. } => {
+                if beacon.kind == BeaconKind::Role(SegmentRole::Owner) {
+                    self.beacon_from = Some(beacon.node);
+                }
                 if let BeaconKind::Role(SegmentRole::Owner | SegmentRole::Survivor) = beacon.kind
                     && self.last_owner.on_owner(now, beacon.node)
                 {
@@ -237,9 +243,13 @@ impl Recorder {
         if is_survivor && !was_survivor {
             self.note(now, self.last_owner.takeover(now));
         }
+        let beacon_from = self.beacon_from.take();
         if is_survivor || controller.holding().is_some() {
             self.last_owner.on_owner(now, controller.me());
         } else if was_survivor {
+            if let Some(owner) = beacon_from {
+                self.note(now, ObservationKind::MetOwner(owner));
+            }
             self.last_owner.on_yield();
             self.yielded_at = Some(now);
             self.on_release(now, actions, None);

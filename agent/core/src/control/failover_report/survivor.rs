@@ -2,11 +2,14 @@
 //!
 //! The log learns of no owner until quorum returns, so it then opens a report with the wrong time
 //! or the wrong previous owner. A takeover waits for that report, and corrects it.
+//! If another node had the VIP all along, the takeover becomes only an event.
 
 use super::ClockReading;
 use crate::base::id::{Epoch, NodeId};
-use crate::base::time::Instant;
+use crate::base::time::{Instant, Timestamp};
+use crate::base::units::{millis, span};
 use crate::control::failover_report::recorder::{Observation, ObservationKind};
+use crate::control::outage_history::ClaimVerdict;
 use crate::control::survivor::SegmentTiming;
 use crate::state::Facts;
 use crate::state::failover_report::{
@@ -19,8 +22,8 @@ use std::time::Duration;
 const PENDING_MAX: usize = 16;
 /// By this time clients have reconnected.
 const RECONNECTED_AFTER: Duration = Duration::from_millis(2500);
-/// How long a node with quorum waits for the next owner's report. None follows a split brain in
-/// which the recorded owner kept the VIP.
+/// How long a node with quorum waits for the verdict and the next owner's report. No report
+/// follows a split brain in which the recorded owner kept the VIP.
 const NEXT_REPORT_WITHIN: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
@@ -32,6 +35,8 @@ pub struct Takeovers {
     released_sessions: Option<u32>,
     /// When this node last lacked quorum or was a survivor.
     alone_at: Instant,
+    /// The texts of the events that the caller has yet to take.
+    split_brains: Vec<String>,
 }
 
 #[derive(Debug)]
@@ -41,6 +46,7 @@ struct Pending {
     /// The newest report that this node had at the takeover.
     known_report: u64,
     service: Service,
+    verdict: ClaimVerdict,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,6 +54,8 @@ enum Service {
     Running,
     Elected(Epoch),
     Released,
+    /// It ended at this time, because another node owned the VIP too.
+    MetOwner(Timestamp),
 }
 
 impl Takeovers {
@@ -57,6 +65,7 @@ impl Takeovers {
             pending: VecDeque::new(),
             released_sessions: None,
             alone_at: Instant::ZERO,
+            split_brains: Vec::new(),
         }
     }
 
@@ -76,6 +85,9 @@ impl Takeovers {
             ObservationKind::Releasing { sessions, .. } => {
                 self.released_sessions = Some(sessions);
                 return self.end_service(Service::Released);
+            }
+            ObservationKind::MetOwner(owner) => {
+                return self.on_met_owner(&facts.node_name(owner), seen.at, now);
             }
             _ => return,
         };
@@ -133,6 +145,7 @@ impl Takeovers {
             began: seen.at,
             known_report: facts.failovers.last,
             service: Service::Running,
+            verdict: ClaimVerdict::Open,
         });
         if self.pending.len() > PENDING_MAX {
             self.pending.pop_front();
@@ -149,6 +162,37 @@ impl Takeovers {
         if let Some(pending) = self.running() {
             pending.service = how;
         }
+    }
+
+    fn on_met_owner(&mut self, owner: &str, at: Instant, now: ClockReading) {
+        let Some(pending) = self.running() else {
+            return;
+        };
+        pending.service = Service::MetOwner(now.wall_at(at));
+        let text = format!(
+            "split brain: {owner} and {} both answered for the VIP for up to {} from {}. Check the network between them",
+            pending.takeover.to,
+            span(millis(at - pending.began)),
+            pending.takeover.at
+        );
+        self.split_brains.push(text);
+    }
+
+    /// Drops the takeovers that the outage history refutes. Returns an event's text for each new
+    /// split brain.
+    pub fn judge(&mut self, verdict_on: impl Fn(Instant) -> ClaimVerdict) -> Vec<String> {
+        for pending in &mut self.pending {
+            pending.verdict = verdict_on(pending.began);
+            let has_event = matches!(pending.service, Service::MetOwner(_));
+            if pending.verdict == ClaimVerdict::Refuted && !has_event {
+                let SurvivorTakeover { to, at, .. } = &pending.takeover;
+                self.split_brains.push(format!(
+                    "split brain: {to} took the VIP at {at}, while another node still answered for it. Check the network of {to}"
+                ));
+            }
+        }
+        self.pending.retain(|p| p.verdict != ClaimVerdict::Refuted);
+        std::mem::take(&mut self.split_brains)
     }
 
     pub fn is_empty(&self) -> bool {
@@ -175,8 +219,11 @@ impl Takeovers {
         }
         self.pending
             .retain(|p| !facts.failovers.has_takeover(&p.takeover));
-        let takeover = self.pending.front()?.placed_in(&facts.failovers);
-        let is_due = takeover.next_report_at.is_some() || now >= self.alone_at + NEXT_REPORT_WITHIN;
+        let oldest = self.pending.front()?;
+        let takeover = oldest.placed_in(&facts.failovers);
+        let is_complete =
+            oldest.verdict == ClaimVerdict::Confirmed && takeover.next_report_at.is_some();
+        let is_due = is_complete || now >= self.alone_at + NEXT_REPORT_WITHIN;
         (is_due && facts.active_version >= SurvivorTakeover::FIRST_VERSION).then_some(takeover)
     }
 
@@ -202,6 +249,10 @@ impl Pending {
             }
             // This node's log may have lacked older reports too.
             (FailoverSubject::Owner { .. }, Service::Released) => report.at > self.takeover.at,
+            // A later move took the VIP from that owner, and not from this node.
+            (FailoverSubject::Owner { .. }, Service::MetOwner(met_at)) => {
+                (self.takeover.at..=met_at).contains(&report.at)
+            }
             _ => false,
         });
         SurvivorTakeover {

@@ -54,8 +54,6 @@ fn timeline_with(frontends: Vec<Frontend>, accounts: &[NodeObservations]) -> Fai
         accounts,
         lease: Duration::from_millis(240),
         lease_every: Duration::from_millis(48),
-        sessions: Some(12),
-        passed_on: 0,
     };
     let now = ClockReading {
         boot: ms(3000),
@@ -77,6 +75,7 @@ fn gap_of(timeline: &FailoverTimeline) -> Option<(u128, u128, &str)> {
 fn taken_over(last: i64) -> [NodeObservations; 2] {
     let second = [
         (last, ObservationKind::LastHeard(node(1))),
+        (last, ObservationKind::LastSessions(node(1), 12)),
         (285, ObservationKind::Campaigned),
         (301, ObservationKind::Elected(5)),
         (305, ObservationKind::Held(Epoch(5))),
@@ -229,6 +228,59 @@ fn downtime_counts_from_the_first_failure_and_not_from_the_release() {
         let own = [own, vec![(299, release), (300, Gone)]].concat();
         let timeline = timeline_with(vec![], &[account(1, &own), second, third]);
         assert_eq!(gap_of(&timeline).unwrap().0, downtime, "{case}");
+    }
+}
+
+#[test]
+fn only_the_end_of_this_ownership_counts_for_the_lost_sessions() {
+    use ObservationKind::{Frozen, Held, LastSessions, Released, Releasing};
+    let release = |sessions| Releasing {
+        why: DropReason::Handover,
+        sessions,
+        to: None,
+    };
+    for (case, by, seen, lost) in [
+        (
+            "earlier handover",
+            1,
+            vec![(-5000, release(0)), (-900, Held(Epoch(4)))],
+            Some(12),
+        ),
+        (
+            "later handover",
+            1,
+            vec![(2000, Held(Epoch(6))), (2500, release(0))],
+            Some(12),
+        ),
+        (
+            "freeze",
+            1,
+            vec![(0, Frozen), (2000, release(14))],
+            Some(14),
+        ),
+        (
+            "quick restart",
+            3,
+            vec![(-14, LastSessions(node(1), 0))],
+            Some(12),
+        ),
+        (
+            "earlier silence",
+            3,
+            vec![(-9000, LastSessions(node(1), 50))],
+            Some(12),
+        ),
+        ("handover", 1, vec![(280, release(0))], Some(0)),
+        (
+            "unreported handover",
+            3,
+            vec![(280, Released(node(1)))],
+            None,
+        ),
+    ] {
+        let [second, third] = taken_over(-15);
+        let timeline = timeline_of(&[second, third, account(by, &seen)]);
+        assert_eq!(timeline.sessions, lost, "{case}");
     }
 }
 

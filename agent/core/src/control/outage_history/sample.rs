@@ -43,6 +43,7 @@ pub struct Sample {
     pub cannot_write: bool,
     /// This node leads, and a new log entry would disturb neither a handover nor a full disk.
     pub may_propose: bool,
+    pub(super) has_several_voters: bool,
     pub(super) last_contact: Instant,
     /// Since when this owner has heard no other agent.
     pub(super) alone_since: Option<Instant>,
@@ -88,6 +89,7 @@ impl Sample {
             may_propose: c.is_current(now.boot)
                 && !c.lacks_write_quorum()
                 && own.is_some_and(|r| !r.cannot_write),
+            has_several_voters: c.raft().voters.iter().any(|set| set.len() > 1),
             last_contact: c.last_quorum_contact(),
             alone_since,
             reached_peer_at: alone_since.map(|_| c.reached_peer_at()),

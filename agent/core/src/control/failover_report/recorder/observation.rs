@@ -38,6 +38,10 @@ pub enum ObservationKind {
         /// It would have heard any other owner since then.
         is_measured: bool,
     },
+    /// This survivor yielded to a node that already owned the VIP with a quorum.
+    MetOwner(NodeId),
+    /// The last count of sessions that a leader had sent when this node lost contact with it.
+    LastSessions(NodeId, u32),
     /// This node added the VIP to its interface and sent gratuitous ARP.
     Announced,
     /// That node's last reply to a `Lease` from this node.
@@ -93,6 +97,10 @@ impl ObservationKind {
             ObservationKind::Held(epoch) => ("held", None, epoch.0),
             // A survivor writes its own report, so no peer decodes this.
             ObservationKind::Survived { .. } => ("survived", None, 0),
+            ObservationKind::MetOwner(node) => ("met-owner", Some(node), 0),
+            ObservationKind::LastSessions(node, count) => {
+                ("last-sessions", Some(node), count.into())
+            }
             ObservationKind::Announced => ("announced", None, 0),
             ObservationKind::AnsweredLast(node) => ("answered-last", Some(node), 0),
             ObservationKind::Releasing { why, sessions, to } => {
@@ -122,6 +130,8 @@ impl ObservationKind {
             "campaigned" => ObservationKind::Campaigned,
             "elected" => ObservationKind::Elected(number),
             "held" => ObservationKind::Held(Epoch(number)),
+            "met-owner" => ObservationKind::MetOwner(node?),
+            "last-sessions" => ObservationKind::LastSessions(node?, u32::try_from(number).ok()?),
             "announced" => ObservationKind::Announced,
             "answered-last" => ObservationKind::AnsweredLast(node?),
             "application-failed" => ObservationKind::VipCheckFailed {
@@ -213,6 +223,8 @@ mod tests {
             ObservationKind::Held(Epoch(9)),
             ObservationKind::Announced,
             ObservationKind::AnsweredLast(node(3)),
+            ObservationKind::MetOwner(node(1)),
+            ObservationKind::LastSessions(node(1), 9),
             ObservationKind::Gone,
             ObservationKind::AddressSilent,
             ObservationKind::AddressAnswers,

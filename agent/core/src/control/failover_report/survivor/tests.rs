@@ -1,7 +1,6 @@
 //! Tests of the reports of a survivor, which is node-2.
 
 use super::*;
-use crate::base::time::Timestamp;
 use crate::base::version::RecordVersion;
 use crate::control::controller::DropReason;
 use crate::state::ClusterState;
@@ -62,6 +61,7 @@ impl Site {
     }
 
     fn step(&mut self) -> Option<SurvivorTakeover> {
+        self.takeovers.judge(|_| ClaimVerdict::Confirmed);
         self.takeovers
             .step(at_ms(self.now_ms), &self.state.facts, true, 5)
     }
@@ -142,4 +142,18 @@ fn a_takeover_is_stored_without_a_next_owner_but_not_beside_an_older_release() {
     assert!(site.step().is_some());
     Arc::make_mut(&mut site.state.facts).active_version = RecordVersion(3);
     assert_eq!(site.step(), None);
+}
+
+#[test]
+fn a_failover_after_a_split_brain_is_not_from_the_survivor() {
+    let mut site = Site::new();
+    site.see(ObservationKind::MetOwner(node(1)));
+    site.see(RELEASING);
+    site.now_ms += 5000;
+    site.apply(vip_owner(3, 2, "elected"));
+    site.now_ms += 30_000;
+    assert_eq!(
+        site.stored_rows(),
+        ["1 node-1 node-3 None", "2 node-1 node-2 Some(6s)"]
+    );
 }
