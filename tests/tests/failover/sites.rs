@@ -7,6 +7,7 @@
 mod frr;
 
 use std::net::IpAddr;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use ha_tests::client::{GapClient, Outcome, Pace};
@@ -38,13 +39,31 @@ const FAILOVER_WITHIN: Duration = Duration::from_secs(8);
 #[ignore = "end-to-end test: use tests/run"]
 fn frr_routes_the_vip_to_its_owner() {
     require_root!("vtysh");
-    let cluster = Cluster::machines_only(plan("kernel", Family::Four));
-    let router = Frr::on_router(cluster.topology());
-    let mut speakers = Vec::from(SERVERS.map(|node| Frr::on_node(cluster.machine(node))));
+    frr_routes_the_vip(Path::new(frr::INSTALLED), Family::Four);
+}
+
+#[test]
+#[ignore = "end-to-end test: use tests/run"]
+fn frr_of_debian_13_routes_an_ipv4_vip() {
+    require_root!("vtysh", "mmdebstrap");
+    frr_routes_the_vip(&frr::of_debian("trixie"), Family::Four);
+}
+
+#[test]
+#[ignore = "end-to-end test: use tests/run"]
+fn frr_of_debian_13_routes_an_ipv6_vip() {
+    require_root!("vtysh", "mmdebstrap");
+    frr_routes_the_vip(&frr::of_debian("trixie"), Family::Six);
+}
+
+fn frr_routes_the_vip(programs: &Path, family: Family) {
+    let cluster = Cluster::machines_only(plan("kernel", family));
+    let router = Frr::on_router(cluster.topology(), family);
+    let mut speakers = Vec::from(SERVERS.map(|node| Frr::on_node(cluster.machine(node), programs)));
     let cluster = cluster.with_members();
     router.wait_for_peers(SERVERS.len());
     Sites::watch("FRR", cluster).survive_four_faults(|cluster, node| {
-        speakers.push(Frr::on_node(cluster.machine(node)));
+        speakers.push(Frr::on_node(cluster.machine(node), programs));
         router.wait_for_peers(SERVERS.len());
     });
 }

@@ -178,7 +178,7 @@ impl AddressThread {
             if (exists && !self.shared.fence.lifetime()) || !self.may_refresh(until) {
                 continue;
             }
-            match self.put(placed) {
+            match self.put(placed, plan.routed_vips.contains(&placed.address)) {
                 Ok(()) if exists && existed => {}
                 Ok(()) => {
                     self.present.insert(key);
@@ -219,14 +219,21 @@ impl AddressThread {
         }
     }
 
-    fn put(&mut self, placed: &PlacedVip) -> io::Result<()> {
+    fn put(&mut self, placed: &PlacedVip, is_routed: bool) -> io::Result<()> {
         let life = if self.shared.fence.lifetime() {
             AddressLifetime::OneSecond
         } else {
             AddressLifetime::Permanent
         };
         let mark = self.shared.settings.mark;
-        addresses::put(&mut self.netlink, placed.index, placed.address, life, mark)
+        addresses::put(
+            &mut self.netlink,
+            placed.index,
+            placed.address,
+            life,
+            mark,
+            is_routed,
+        )
     }
 
     fn announce(&mut self, plan: &VipPlan) {

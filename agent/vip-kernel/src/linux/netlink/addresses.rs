@@ -62,6 +62,10 @@ pub(crate) struct KernelAddress {
 }
 
 impl KernelAddress {
+    pub(crate) const fn is_preferred_source(&self) -> bool {
+        self.preferred != 0 && !self.is_secondary && !self.is_tentative
+    }
+
     /// Whether this or an earlier agent process added the address.
     pub(crate) fn is_managed(&self, mark: u8, known: &BTreeSet<IpAddr>) -> bool {
         self.mark == Some(mark)
@@ -179,6 +183,7 @@ pub(crate) fn put(
     address: IpAddr,
     lifetime: AddressLifetime,
     mark: u8,
+    is_routed: bool,
 ) -> io::Result<()> {
     let valid = match lifetime {
         AddressLifetime::OneSecond => 1,
@@ -188,8 +193,9 @@ pub(crate) fn put(
     let mut cache = [0; 16];
     cache[4..8].copy_from_slice(&u32::to_ne_bytes(valid));
     // From release 10, FRR does not redistribute an address with `noprefixroute`. The kernel adds
-    // no prefix route for an IPv4 /32 in any case.
-    let flags = if address.is_ipv4() {
+    // no prefix route for an IPv4 /32 in any case. That of an IPv6 /128 can outlast its address by
+    // a second, so only a routed VIP gets one.
+    let flags = if address.is_ipv4() || is_routed {
         IFA_F_NODAD
     } else {
         IFA_F_NODAD | IFA_F_NOPREFIXROUTE
