@@ -22,6 +22,7 @@ mod local_stream;
 pub mod membership_check;
 mod owner_probe;
 mod probe_client;
+mod routed_arp;
 pub mod serve;
 mod services;
 mod settings;

@@ -6,8 +6,8 @@ use super::tickle::Tickler;
 use super::vip_actions::VipActions;
 use super::vip_events::VipEventHandler;
 use super::{
-    actions, cross_checks, data_plane, dead_hosts, direct, drill, hooks, local_connections, stalls,
-    vip_probe,
+    actions, cross_checks, data_plane, dead_hosts, direct, drill, hooks, local_connections,
+    routed_arp, stalls, vip_probe,
 };
 use ha_api::Api;
 use ha_config::VipMode;
@@ -69,6 +69,12 @@ pub(super) fn start_vip_tasks(services: &Services, api: &Api) {
         let probe =
             OwnerProbeTask::new(services).run(api.cx.consensus.clone(), services.env.clock.clone());
         services.spawn("owner-probe", probe);
+        let arp = routed_arp::run(
+            vips.clone(),
+            api.cx.consensus.clone(),
+            services.env.clock.clone(),
+        );
+        services.spawn("routed-arp", arp);
     }
     if vips.sends_tickles() {
         api.tickles.enable();

@@ -18,7 +18,7 @@ use ipv4::{Header, ICMP, TCP, UDP, checksum, number};
 use packets::{MTU_MIN, Message, UDP_HEADER};
 use reassembly::Reassembly;
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -78,6 +78,8 @@ pub(crate) struct Service {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Setup {
     pub(crate) vips: BTreeMap<Ipv4Addr, Service>,
+    /// See [`ha_vip::VirtualIps::allow_in_arp`].
+    pub(crate) allowed_in_arp: BTreeSet<IpAddr>,
     /// The addresses of all adapters of this machine.
     pub(crate) own_macs: Vec<Mac>,
     pub(crate) own_addresses: Vec<IpAddr>,
@@ -237,7 +239,11 @@ impl Engine {
         if to != own.mac && !is_group(to) {
             return;
         }
-        let is_vip = |address| self.service(own.adapter, address).is_some();
+        let answers_for = |address: Ipv4Addr| {
+            let is_allowed = self.setup.allowed_in_arp.contains(&address.into());
+            self.service(own.adapter, address)
+                .is_some_and(|service| !service.is_routed || is_allowed)
+        };
         let is_own = |mac| self.setup.own_macs.contains(&mac);
         if let Some(claim) = frames::read_arp(frame)
             && let IpAddr::V4(address) = claim.address
@@ -249,7 +255,7 @@ impl Engine {
         } else if let Some(request) = frames::read_arp_request(frame) {
             let is_ignored_probe =
                 request.from.is_unspecified() && (self.never_defends || is_own(request.from_mac));
-            if is_vip(request.about) && !is_ignored_probe && !is_group(request.from_mac) {
+            if answers_for(request.about) && !is_ignored_probe && !is_group(request.from_mac) {
                 act(Action::Arp(frames::arp_reply(request, own.mac)));
             }
         }

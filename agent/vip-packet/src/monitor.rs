@@ -13,7 +13,7 @@ use ha_core::base::sync::lock;
 use ha_os::boot_now;
 use ha_vip::probe::VIP_PROBE;
 use ha_vip::{Intercept, Vip, VipEvent, format_mac};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -29,6 +29,8 @@ const REOPEN_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub(crate) struct Status {
     pub(crate) wanted: Option<Arc<(Vec<Vip>, Vec<Intercept>)>>,
+    /// See [`ha_vip::VirtualIps::allow_in_arp`].
+    pub(crate) allowed_in_arp: BTreeSet<IpAddr>,
     /// All adapters of the machine.
     pub(crate) adapters: Arc<[Adapter]>,
     /// Every VIP has an adapter.
@@ -100,7 +102,8 @@ impl Monitor {
         };
         lock(status).adapters = adapters.clone();
         let plan = adapter::plan(&self.plane.settings, vips, &adapters);
-        let setup = self.setup(&plan, vips, intercepts, &adapters);
+        let allowed_in_arp = lock(status).allowed_in_arp.clone();
+        let setup = self.setup(&plan, vips, intercepts, &adapters, allowed_in_arp);
         self.plane.configure(setup);
         let failure = platform::driver()
             .map_err(DeviceError::Driver)
@@ -145,10 +148,12 @@ impl Monitor {
         configured: &[Vip],
         intercepts: &[Intercept],
         adapters: &[Adapter],
+        allowed_in_arp: BTreeSet<IpAddr>,
     ) -> Setup {
         let addresses = adapters.iter().flat_map(|adapter| &adapter.addresses);
         let mut setup = Setup {
             vips: BTreeMap::new(),
+            allowed_in_arp,
             trusts_coalesced: ha_os::WINDOWS,
             own_macs: adapters.iter().filter_map(|adapter| adapter.mac).collect(),
             own_addresses: addresses.map(|(address, _)| *address).collect(),

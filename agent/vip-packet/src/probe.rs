@@ -102,12 +102,24 @@ pub(crate) fn watch(
     address: IpAddr,
     report: &mut dyn FnMut(&[ArpAnswer]) -> bool,
 ) -> io::Result<()> {
+    let link = link_of(links, address)?;
+    let adapters = platform::adapters().map_err(io::Error::other)?;
+    probe::watch(&Tap::open([link], &adapters), (link.nic(), address), report)
+}
+
+/// See [`probe::has_balancer`].
+pub(crate) fn has_balancer(links: &[Arc<Link>], vip: IpAddr) -> io::Result<bool> {
+    let link = link_of(links, vip)?;
+    let adapters = platform::adapters().map_err(io::Error::other)?;
+    let sources = sources(&adapters, links.iter());
+    probe::has_balancer(&Tap::open([link], &adapters), (link.nic(), vip), &sources)
+}
+
+fn link_of(links: &[Arc<Link>], address: IpAddr) -> io::Result<&Arc<Link>> {
     let link = links
         .iter()
         .find(|l| l.vips.iter().any(|vip| *vip == address));
-    let link = link.ok_or_else(|| io::Error::other("the address's interface is not open"))?;
-    let adapters = platform::adapters().map_err(io::Error::other)?;
-    probe::watch(&Tap::open([link], &adapters), (link.nic(), address), report)
+    link.ok_or_else(|| io::Error::other("the address's interface is not open"))
 }
 
 /// Adapters that are open only for a probe.

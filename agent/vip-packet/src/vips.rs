@@ -22,7 +22,7 @@ use ha_vip::{
     AddressInUse, ArpAnswer, CarryOverLink, Intercept, ReleaseReason, Traffic, Vip, VipError,
     VipEvent, VipSettings, VirtualIps,
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -178,6 +178,18 @@ impl VirtualIps for PacketVips {
                 SegmentProbe::Failed
             },
         )
+    }
+
+    fn allow_in_arp(&self, vips: BTreeSet<IpAddr>) {
+        let mut status = lock(&self.status);
+        if status.allowed_in_arp != vips {
+            status.allowed_in_arp = vips;
+            self.plane.monitor.ring();
+        }
+    }
+
+    fn has_balancer(&self, vip: IpAddr) -> std::io::Result<bool> {
+        probe::has_balancer(&self.plane.egress.links(), vip)
     }
 
     fn watch_arp(

@@ -16,7 +16,7 @@ use ha_core::routing::clientip::{ClientIpConfig, ClientIpProblem};
 use ha_core::routing::direct::{DirectConnection, DirectPlan, SeenClient, StickyChange};
 use ha_core::routing::refusal::RefusedPorts;
 use ha_core::state::direct::{Link, Mac};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::{Arc, MutexGuard};
 
@@ -44,6 +44,15 @@ pub trait VirtualIps: Send + Sync + 'static {
     /// the lease. Returns the present state, or `None` without the nftables fence.
     fn fence_owner_probe(&self, _: Option<&OwnerProbe>) -> Option<ProbeFence> {
         None
+    }
+    /// A routed VIP stays out of ARP and neighbour discovery unless it is one of these addresses.
+    fn allow_in_arp(&self, _: BTreeSet<IpAddr>) {}
+    /// Runs [`crate::probe::has_balancer`] for a managed address. Blocks for up to a second.
+    ///
+    /// # Errors
+    /// The address's interface is not ready.
+    fn has_balancer(&self, _vip: IpAddr) -> std::io::Result<bool> {
+        Ok(false)
     }
     /// Sends gratuitous ARP and unsolicited neighbour advertisements again.
     fn announce(&self);

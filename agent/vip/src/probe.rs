@@ -14,6 +14,8 @@ use std::time::Duration;
 pub const CONFIG_PROBE: Duration = Duration::from_millis(300);
 /// How long to wait for a host that uses a configured VIP.
 pub const VIP_PROBE: Duration = Duration::from_millis(250);
+/// How long to wait for a balancer. Missing a slow one would let the router learn the owner's address.
+const BALANCER_PROBE: Duration = Duration::from_secs(1);
 /// The entries of the neighbour cache that a probe addresses.
 pub const NEIGHBOURS_MAX: usize = 16;
 /// Longer than the interval at which a waiting client repeats its ARP request.
@@ -35,14 +37,18 @@ pub struct Source {
     pub prefix: u8,
 }
 
+impl Source {
+    fn is_near(&self, (nic, target): Target) -> bool {
+        self.mac == nic.mac && Network::of(self.address, self.prefix).contains(target)
+    }
+}
+
 /// Asks from an address in the target's subnet. A probe without a sender is the last resort, because
 /// a host that is starting takes it for a conflict and gives up its address.
 fn request((nic, target): Target, sources: &[Source]) -> Vec<u8> {
-    let is_near =
-        |s: &&Source| s.mac == nic.mac && Network::of(s.address, s.prefix).contains(target);
     let request = sources
         .iter()
-        .find(is_near)
+        .find(|s| s.is_near((nic, target)))
         .and_then(|s| frames::gateway_request(s.address, nic.mac, target));
     request.unwrap_or_else(|| probe(target, nic.mac))
 }
@@ -74,6 +80,13 @@ pub fn answers(
         }
     }
     Ok(found)
+}
+
+/// Whether another machine answers for a routed VIP in this machine's subnet. For any other address,
+/// the answer could come from a router with proxy ARP, whose route still leads to the former owner.
+pub fn has_balancer(io: &dyn FrameIo, vip: Target, sources: &[Source]) -> io::Result<bool> {
+    let is_in_subnet = sources.iter().any(|source| source.is_near(vip));
+    Ok(is_in_subnet && !answers(io, &[vip], sources, BALANCER_PROBE)?.is_empty())
 }
 
 /// See [`crate::VirtualIps::watch_arp`].

@@ -20,6 +20,7 @@ mod last_of_three;
 mod lost_address;
 mod network_managers;
 mod networks;
+mod one_armed_balancer;
 mod outage_table;
 mod owner;
 mod owner_probe;

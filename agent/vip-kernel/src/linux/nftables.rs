@@ -10,6 +10,7 @@
 //!  remove:  the reverse order
 //! ```
 
+mod arp_filter;
 pub(crate) mod bridge;
 pub(crate) mod clients;
 mod counter;
@@ -27,6 +28,7 @@ mod source_filter;
 pub(crate) mod ufw;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
 use std::time::Duration;
@@ -55,7 +57,7 @@ use ruleset::{FENCE, Features, INTERCEPT, INTERCEPT_GUARD, REFUSALS, Targets};
 use sets::SetContents;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// How often a node without working nftables tries to install the source filter.
+/// How often a node without working nftables tries to install the source filter or the ARP filter.
 const FILTER_RETRY: Duration = Duration::from_secs(60);
 /// How long to wait for the other threads, which need about 1 ms.
 const TIMEOUT: Duration = Duration::from_millis(200);
@@ -94,6 +96,8 @@ pub(crate) struct TableRequests {
     pub(crate) refused: RefusedPorts,
     /// Set by this thread to the number of SYNs that the `refused` ports have reset.
     pub(crate) refused_connections: u64,
+    /// See [`crate::VirtualIps::allow_in_arp`].
+    pub(crate) allowed_in_arp: BTreeSet<IpAddr>,
     /// The TCP probe to fence.
     pub(crate) owner_probe: Option<OwnerProbe>,
     /// Set by this thread.
@@ -164,6 +168,9 @@ struct InstalledTables {
     owner_probe: Option<String>,
     /// When the source filter last could not be written.
     filter_failed: Option<Duration>,
+    has_arp_filter: bool,
+    /// When the ARP filter last could not be written.
+    arp_filter_failed: Option<Duration>,
     /// The targets of the interception table. `None` until the table is needed.
     intercept: Option<Targets>,
     /// The reinjection tables are in place and work on this kernel.
@@ -246,6 +253,7 @@ impl TablesThread {
         } else {
             self.write_source_filter(&plan, lost)?;
         }
+        self.write_arp_filter(&plan, &have, lost)?;
         self.write_intercept(lost)?;
         let direct = self.shared.tables.read(|o| o.direct_ports.clone());
         if self.written.intercept.is_some() {
@@ -495,6 +503,39 @@ impl TablesThread {
         self.fill(plan, source_filter::contents(plan))
     }
 
+    /// Most networks do not need this filter, so a node that cannot install it may still own the VIPs.
+    fn write_arp_filter(
+        &mut self,
+        plan: &VipPlan,
+        addresses: &[addresses::KernelAddress],
+        lost: bool,
+    ) -> Result<(), VipError> {
+        let allowed = self.shared.tables.read(|o| o.allowed_in_arp.clone());
+        if lost || !self.written.has_arp_filter {
+            let is_needed = self.written.has_arp_filter || !plan.routed_vips.is_subset(&allowed);
+            let failed_recently = self
+                .written
+                .arp_filter_failed
+                .is_some_and(|at| boot_now() < at + FILTER_RETRY);
+            if !is_needed || failed_recently {
+                return Ok(());
+            }
+            let result = self.nft.run(&arp_filter::rules());
+            self.written.has_arp_filter = result.is_ok();
+            if let Err(error) = result {
+                self.written
+                    .contents
+                    .retain(|set, _| set.table != arp_filter::TABLE);
+                if self.written.arp_filter_failed.replace(boot_now()).is_none() {
+                    tracing::warn!(%error, "cannot keep routed virtual IPs out of ARP, which a one-armed load balancer requires");
+                }
+                return Ok(());
+            }
+            self.record_objects();
+        }
+        self.fill(plan, arp_filter::contents(plan, &allowed, addresses))
+    }
+
     fn write_intercept(&mut self, lost: bool) -> Result<(), VipError> {
         let targets = ruleset::targets(&self.wanted.intercepts);
         let never_needed = self.written.intercept.is_none() && targets.is_empty();
@@ -578,12 +619,15 @@ fn delete() -> String {
     delete_tables(&FENCE_TABLES)
 }
 
-/// Deletes all fence and interception tables that exist, within about `within`.
+/// Deletes the tables of the fence, the interception and the ARP filter, within about `within`.
 pub(crate) fn delete_all(nft: &Nft, within: Duration) {
     let end = boot_now() + within;
     let delete = |families: &[&str]| {
         let mut tables = vec![("inet", INTERCEPT), ("ip", INTERCEPT), ("ip6", INTERCEPT)];
         tables.extend(families.iter().map(|family| (*family, FENCE)));
+        if families.contains(&"arp") {
+            tables.extend([("arp", arp_filter::TABLE), ("ip6", arp_filter::TABLE)]);
+        }
         nft.run_within(&delete_tables(&tables), end.saturating_sub(boot_now()))
     };
     let all = FENCE_TABLES.map(|(family, _)| family);

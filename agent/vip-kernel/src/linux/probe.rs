@@ -120,7 +120,7 @@ pub(crate) fn sources(shared: &Shared, links: &[Link]) -> io::Result<Vec<Source>
         .iter()
         .filter(|a| a.mark != Some(shared.settings.mark) && plan.find(a.address).is_none());
     // A VIP without the mark is deprecated, or secondary if another program has added it.
-    let own = own.filter(|a| a.preferred != 0 && !a.is_secondary && !a.is_tentative);
+    let own = own.filter(|a| a.is_preferred_source());
     let sources = own.filter_map(|a| {
         Some(Source {
             mac: links.iter().find(|link| link.index == a.index)?.mac?,
@@ -224,6 +224,24 @@ impl Prober {
         let target =
             target.ok_or_else(|| io::Error::other("no Ethernet interface has its subnet"))?;
         probe::watch(&Wire::open(PacketFilter::Answers, &links)?, target, report)
+    }
+
+    /// See [`probe::has_balancer`].
+    pub(crate) fn has_balancer(&self, vip: IpAddr) -> io::Result<bool> {
+        let plan = self.shared.plan();
+        let placed = plan
+            .find(vip)
+            .ok_or_else(|| io::Error::other("the address has no interface"))?;
+        let links = links::list(&mut rtnetlink()?)?;
+        let Some(target) = target(placed, &links) else {
+            return Ok(false);
+        };
+        let sources = sources(&self.shared, &links)?;
+        probe::has_balancer(
+            &Wire::open(PacketFilter::Answers, &links)?,
+            target,
+            &sources,
+        )
     }
 
     /// Broadcasts `payload` on every segment that has a virtual IP.

@@ -34,6 +34,7 @@ use ha_vip::conflict::ConflictTracker;
 use ha_vip::gateway::GatewayStatus;
 use ha_vip::probe::{CONFIG_PROBE, VIP_PROBE};
 use ha_vip::query::{QueryBeacons, QueryError};
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::mpsc;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -379,6 +380,18 @@ impl VirtualIps for VipManager {
             tracing::warn!(%error, "cannot probe the network for the virtual IP");
             SegmentProbe::Failed
         })
+    }
+
+    fn allow_in_arp(&self, vips: BTreeSet<IpAddr>) {
+        self.kernel.shared().tables.change_and_wake_if(|o| {
+            o.check |= o.allowed_in_arp != vips;
+            o.allowed_in_arp = vips;
+            o.check
+        });
+    }
+
+    fn has_balancer(&self, vip: IpAddr) -> std::io::Result<bool> {
+        self.prober.has_balancer(vip)
     }
 
     fn watch_arp(

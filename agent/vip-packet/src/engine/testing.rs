@@ -40,7 +40,7 @@ pub(super) fn engine() -> Engine {
             vips: [(VIP, service)].into(),
             own_macs: vec![OWN.mac],
             own_addresses: vec![HOST.into()],
-            trusts_coalesced: false,
+            ..Setup::default()
         },
         ..Engine::default()
     }

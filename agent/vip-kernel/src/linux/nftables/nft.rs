@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use rustix::fs::{MemfdFlags, memfd_create};
 
+use super::arp_filter;
 use super::deadline::DEADLINE;
 use super::elements::{
     NFPROTO_ARP, NFPROTO_INET, NFPROTO_IPV4, NFPROTO_IPV6, NFPROTO_NETDEV, SUBSYSTEM,
@@ -149,7 +150,7 @@ fn memory_file() -> io::Result<File> {
     Ok(memfd_create("ha-nft", MemfdFlags::CLOEXEC)?.into())
 }
 
-/// All chains and rules of the fence and the interception, sorted.
+/// All chains and rules of the fence, the interception and the ARP filter, sorted.
 pub(crate) fn objects(netlink: &mut Netlink) -> io::Result<Vec<NftObject>> {
     let tables = [
         (NFPROTO_NETDEV, FENCE),
@@ -158,6 +159,8 @@ pub(crate) fn objects(netlink: &mut Netlink) -> io::Result<Vec<NftObject>> {
         (NFPROTO_INET, INTERCEPT),
         (NFPROTO_IPV4, INTERCEPT),
         (NFPROTO_IPV6, INTERCEPT),
+        (NFPROTO_ARP, arp_filter::TABLE),
+        (NFPROTO_IPV6, arp_filter::TABLE),
     ];
     let mut objects = objects_of(netlink, &tables)?;
     objects.retain(|object| !object.chain.starts_with(STEERING));
