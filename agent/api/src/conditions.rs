@@ -76,9 +76,10 @@ impl ConditionWatch {
                 c.vip_verdict(),
                 c.members_awaited_to_stop(),
                 c.link_losses(),
+                c.unanswered_spares(),
             )
         };
-        let (probe, awaited_to_stop, links) = cx.driver.ask(read).await.unwrap_or_default();
+        let (probe, awaited_to_stop, links, spares) = cx.driver.ask(read).await.unwrap_or_default();
         let situation = Situation {
             me: cx.member.id,
             wall: cx.env.clock.wall(),
@@ -91,6 +92,7 @@ impl ConditionWatch {
             confirmation: cx.consensus.history().confirmation(),
             probe: &probe,
             links: &links,
+            unanswered_spares: &spares,
             awaited_to_stop: &awaited_to_stop,
             unreachable: &snapshot.unreachable,
             reports: &snapshot.reports,

@@ -6,7 +6,6 @@ mod display_names;
 pub(crate) mod explain;
 mod first_steps;
 mod held_alerts;
-mod passive;
 mod planned_move;
 mod problems;
 pub(crate) mod spreads;
@@ -122,7 +121,6 @@ impl StatusService {
         let applied = self.cx.consensus.read();
         let (facts, counters) = (&applied.facts, self.counters.totals(None).await);
         let mut conditions = self.condition_watch.observe(now, facts, &snapshot).await;
-        passive::warn_of_stopped(facts, &snapshot, &mut conditions);
         let has = |kind| conditions.iter().any(|c| c.kind == kind);
         let probe = if has(ConditionKind::VipUnreachable) {
             self.cx
@@ -158,7 +156,7 @@ impl StatusService {
         let undated = advisories.into_iter().map(Symptom::advisory);
         let mut advisories = cluster_advisories(facts, &snapshot, wall);
         advisories.extend(undated);
-        advisories.extend(explained_advisories(facts, &snapshot, wall));
+        advisories.extend(explained_advisories(facts, &snapshot));
         let is_current = leads && !snapshot.quorum_lost;
         let watch = &self.condition_watch;
         let symptoms = Symptoms::new(conditions, advisories, watch, facts, wall, is_current);
@@ -510,6 +508,8 @@ pub(crate) fn server_status(
     ];
     let gets_no_clients = direct.is_only_direct(&b.name) && direct_problem(facts, id).is_some();
     let warm_at = checks.and_then(|checks| checks.warm_at);
+    let is_passive = server_status::is_passive(facts, &snapshot.overlay, place)
+        && !checks.is_some_and(|checks| checks.is_unanswered);
     let usability = snapshot.usabilities.get(&id).copied();
     let direct = direct.server(place);
     let connections = direct.as_ref().and_then(|d| d.connections).unwrap_or(0);
@@ -580,7 +580,7 @@ pub(crate) fn server_status(
                 "active"
             }
             ha_core::model::Balance::ActivePassive => "standby",
-            _ if passive::is_passive(facts, snapshot, place) => "passive",
+            _ if is_passive => "passive",
             _ => "",
         }
         .to_owned(),

@@ -76,7 +76,8 @@ pub(super) fn compose(
         .iter()
         .filter_map(|news| state(news, events, records));
     let mut statements = Vec::from_iter(statements);
-    statements.sort_by_key(|s| Reverse((s.is_critical(), s.rank)));
+    let warning = Label::Open(Severity::Warning);
+    statements.sort_by_key(|s| Reverse((s.is_critical(), s.rank, s.label == warning)));
     let mut remaining = briefing.remaining.as_slice();
     if !statements.first()?.is_critical()
         && let [outage, rest @ ..] = remaining
@@ -88,18 +89,33 @@ pub(super) fn compose(
         remaining = rest;
     }
     let (first, others) = statements.split_first()?;
-    let aside = others
+    let is_alike = |s: &&Statement| s.rank == first.rank && s.label == first.label;
+    let alike = others
         .iter()
-        .find(|s| s.rank >= Rank::Move && (s.rank != first.rank || s.label != first.label));
-    let unnamed = others.len() - usize::from(aside.is_some());
-    let mut subject = vec![first.headline.clone()];
+        .filter(|s| s.rank >= Rank::End && is_alike(s))
+        .count();
+    let aside = others.iter().find(|s| s.rank >= Rank::Move && !is_alike(s));
+    let unnamed = others.len() - alike - usize::from(aside.is_some());
+    let has_more_outages = alike > 0 || remaining.iter().any(|p| p.severity == Severity::Critical);
+    let failed = briefing.failed_services.len();
+    let mut subject = if first.is_critical() && has_more_outages && failed > 1 {
+        // A phone shows only the start of a subject.
+        vec![
+            format!("{failed} services are down"),
+            first.headline.clone(),
+        ]
+    } else {
+        let more = match first.rank {
+            Rank::End => "more resolved problem",
+            _ => "more new problem",
+        };
+        let more = (alike > 0).then(|| count(alike as u64, more));
+        [first.headline.clone()].into_iter().chain(more).collect()
+    };
     if let [worst, rest @ ..] = remaining {
         let headline = and_more(&headline(&worst.card.what), rest.len());
         subject.push(format!("Still open: {headline}"));
-    } else if briefing.is_complete
-        && first.rank == Rank::Move
-        && first.label == Label::Open(Severity::Warning)
-    {
+    } else if briefing.is_complete && first.rank == Rank::Move && first.label == warning {
         // No message follows that would call this warning off.
         subject.push("No problem is open".to_owned());
     }
@@ -145,8 +161,10 @@ fn state(news: &News, events: &[MessageEvent], records: &Records<'_>) -> Option<
                     records.facts,
                 )
             }),
-        News::Flapping => flapping(),
-        News::Drill(at) => drill(records.drills.first().filter(|d| d.at_ms >= at.0)),
+        News::Drill(period) => {
+            let mut reports = records.drills.iter();
+            drill(reports.rfind(|d| period.contains(&Timestamp(d.at_ms))))
+        }
         News::Event(index) => {
             let event = events.get(*index)?;
             Statement {
@@ -276,20 +294,6 @@ fn failover(
         rank: rank(severity, Rank::Move),
         paragraph: sentences([title.clone(), cause, cut_connections(cut.into())]),
         headline: title,
-    }
-}
-
-/// No event ends this alarm, so its own subject must tell it from an outage. It is sent at the
-/// moment of the move, which is too early to promise that devices are served.
-fn flapping() -> Statement {
-    let title = "No outage is known, but the virtual IP moved twice within a minute";
-    Statement {
-        label: Label::Open(Severity::Critical),
-        rank: Rank::Warning,
-        headline: title.to_owned(),
-        paragraph: format!(
-            "{title}. Each move can interrupt open connections. No RESOLVED message follows this alert. Command: ha-cli failovers."
-        ),
     }
 }
 
@@ -524,29 +528,49 @@ mod tests {
         assert!(quorum_restored("n1", Timestamp(40_100), &outages).is_none());
     }
 
-    #[test]
-    fn a_new_warning_is_named_after_the_open_outage() {
-        let problem = |what: &str, severity| OpenProblem {
+    fn problem(what: &str, severity: Severity) -> OpenProblem {
+        OpenProblem {
             cause: (ConditionKind::ServerDown, what.to_owned()),
             severity,
             card: Card {
                 what: what.to_owned(),
                 ..Card::default()
             },
+        }
+    }
+
+    fn subject(briefing: &Briefing) -> String {
+        let records = Records {
+            facts: &ClusterState::default().facts,
+            outages: &[],
+            drills: &[],
         };
+        compose(briefing, &[], &records).unwrap().headline
+    }
+
+    #[test]
+    fn a_new_warning_is_named_after_the_open_outage() {
         let mut briefing = Briefing::default();
         briefing.remaining.push(problem("Old", Severity::Critical));
         briefing.news.push(News::Began {
             problem: problem("New", Severity::Warning),
             severity: Severity::Warning,
         });
-        let state = ClusterState::default();
-        let records = Records {
-            facts: &state.facts,
-            outages: &[],
-            drills: &[],
+        assert_eq!(subject(&briefing), "Old (still open). New");
+    }
+
+    #[test]
+    fn the_subject_counts_the_failed_services() {
+        let mut briefing = Briefing::default();
+        briefing.failed_services = (1..=30).map(|n| format!("s{n}")).collect();
+        let began = |n| News::Began {
+            problem: problem(&format!("s{n} has no usable server"), Severity::Critical),
+            severity: Severity::Critical,
         };
-        let lead = compose(&briefing, &[], &records).unwrap();
-        assert_eq!(lead.headline, "Old (still open). New");
+        briefing.news = (1..=21).map(began).collect();
+        assert_eq!(
+            subject(&briefing),
+            "30 services are down. s1 has no usable server"
+        );
     }
 }

@@ -61,7 +61,13 @@ pub(super) fn for_attempt(
             end = next;
             (next.lines, json)
         });
-        let condition = outgoing.condition.clone();
+        let condition = match what {
+            // With this key, `vip-steady` closes the receiver's incident.
+            EventKind::OwnerFlapping { .. } if outgoing.severity == Severity::Critical => {
+                Some((format!("{}/", ConditionKind::VipFlapping.word()), false))
+            }
+            _ => outgoing.condition.clone(),
+        };
         MessageEvent {
             event: *seq,
             at: *at,

@@ -76,12 +76,15 @@ impl Symptoms {
     }
 
     pub(super) fn conditions(&self) -> Vec<pb::Condition> {
-        let conditions = self.all.iter().filter(|symptom| !symptom.is(Advisory));
+        let conditions = self
+            .all
+            .iter()
+            .filter(|symptom| listed_kind(symptom) != Advisory);
         conditions.map(|symptom| self.condition(symptom)).collect()
     }
 
     pub(super) fn advisories(&self) -> Vec<String> {
-        self.texts(|symptom| self.is_current && symptom.is(Advisory))
+        self.texts(|symptom| self.is_current && listed_kind(symptom) == Advisory)
     }
 
     /// For clients that know no conditions. They find a server that is down and a lost quorum in
@@ -128,12 +131,21 @@ impl Symptoms {
 
     fn condition(&self, symptom: &Symptom) -> pb::Condition {
         pb::Condition {
-            kind: symptom.id.kind.as_condition().word().to_owned(),
+            kind: listed_kind(symptom).word().to_owned(),
             subject: symptom.id.subject.clone(),
             severity: symptom.severity.word().to_owned(),
             text: symptom.text.clone(),
             since_ms: self.observed.get(&symptom.id).map_or(0, |since| since.0),
         }
+    }
+}
+
+/// Scripts and the drill take each entry of `conditions` for a present fault, which past moves of
+/// the VIP are not.
+const fn listed_kind(symptom: &Symptom) -> ConditionKind {
+    match symptom.id.kind.as_condition() {
+        ConditionKind::VipFlapping => Advisory,
+        kind => kind,
     }
 }
 
@@ -158,7 +170,6 @@ const fn word(kind: ProblemKind) -> &'static str {
         ProblemKind::Rejoin => pb::Problem::REJOIN,
         ProblemKind::NotJoined => pb::Problem::NOT_JOINED,
         ProblemKind::FrontendFull => pb::Problem::FRONTEND_FULL,
-        ProblemKind::VipFlapping => pb::Problem::VIP_FLAPPING,
         ProblemKind::TimingChange => pb::Problem::TIMING_CHANGE,
         ProblemKind::AlertsHeld => pb::Problem::ALERTS_HELD,
         ProblemKind::OwnerPauses => pb::Problem::OWNER_PAUSES,

@@ -10,15 +10,12 @@ use ha_core::control::conditions::no_redundancy;
 use ha_core::control::problem::{ProblemKind, Symptom};
 use ha_core::routing::proxy_stats::ProxyCounters;
 use ha_core::state::events::EventKind;
-use ha_core::state::events::rating::rated;
 use ha_core::state::stored_text::reword;
 use ha_core::state::{Facts, placement};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
-/// How long the warning about a flapping VIP stays.
-const UNSTEADY_FOR: Duration = Duration::from_secs(600);
 /// Every disk stalls now and then, and the clients are still served. This many bursts of slow
 /// commits are a warning.
 const SLOW_COMMIT_BURSTS: usize = 3;
@@ -30,11 +27,7 @@ pub const CONFLICT_EVENT: &str = "claim";
 const CONFLICT_FOR: Duration = Duration::from_secs(600);
 
 /// The advisories that have a card of their own.
-pub(super) fn explained_advisories(
-    facts: &Facts,
-    snapshot: &ControllerStatus,
-    now: Timestamp,
-) -> Vec<Symptom> {
+pub(super) fn explained_advisories(facts: &Facts, snapshot: &ControllerStatus) -> Vec<Symptom> {
     // The warning about a recovery names these nodes.
     let awaited = facts.awaited_members();
     let unplaced = placement::all(facts).filter_map(|place| {
@@ -43,11 +36,7 @@ pub(super) fn explained_advisories(
         let text = format!("server {server} is on node {node}, which has not joined");
         Some(Symptom::warning(ProblemKind::NotJoined, &server, text))
     });
-    let of_cluster = [
-        flapping_warning(facts, now),
-        recovery_warning(facts),
-        timing_warning(facts, snapshot),
-    ];
+    let of_cluster = [recovery_warning(facts), timing_warning(facts, snapshot)];
     unplaced.chain(of_cluster.into_iter().flatten()).collect()
 }
 
@@ -141,21 +130,6 @@ fn timing_warning(facts: &Facts, snapshot: &ControllerStatus) -> Option<Symptom>
     let text = crate::config::timing::progress(facts, snapshot)?;
     let since = starts::of_timing_change(facts);
     Some(dated(ProblemKind::TimingChange, since, text))
-}
-
-fn flapping_warning(facts: &Facts, now: Timestamp) -> Option<Symptom> {
-    // Planned moves do not make this event urgent.
-    let alarms = rated(facts).filter(|r| r.is_urgent).map(|r| r.event);
-    let alarms = alarms.filter(|e| matches!(e.what, EventKind::OwnerFlapping { .. }));
-    let alarms = Vec::from_iter(alarms.map(|e| e.at));
-    let at = *alarms.last()?;
-    let times = facts.failovers.recent_moves(at);
-    let times = times.filter(|_| now.saturating_since(at) < UNSTEADY_FOR)?;
-    let text = format!(
-        "the virtual IP moved {times} times within a minute, most recently at {at}: see `ha-cli failovers`"
-    );
-    let since = starts::of_repeated(alarms.into_iter(), UNSTEADY_FOR);
-    Some(dated(ProblemKind::VipFlapping, since, text))
 }
 
 /// Warns of scheduled maintenance that is overdue.

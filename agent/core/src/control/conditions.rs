@@ -10,6 +10,7 @@
 mod absences;
 mod applications;
 mod direct;
+mod flapping;
 pub mod log;
 mod nodes;
 mod outages;
@@ -26,7 +27,7 @@ pub use survivors::serving_without_quorum;
 pub(crate) use tracker::RESTART;
 pub use tracker::{Change, Tracker, Viewpoint};
 
-use crate::base::id::NodeId;
+use crate::base::id::{NodeId, ServerId};
 use crate::base::time::{Timestamp, outlasting};
 use crate::control::availability::Serving;
 use crate::control::controller::{FaultTolerance, NodeReport, ObstacleKind, STEADY_FOR};
@@ -122,6 +123,7 @@ pub struct Situation<'a> {
     pub confirmation: Confirmation,
     pub probe: &'a VipVerdict,
     pub links: &'a LinkLosses,
+    pub unanswered_spares: &'a BTreeMap<ServerId, String>,
     pub unreachable: &'a BTreeSet<NodeId>,
     pub reports: &'a BTreeMap<NodeId, NodeReport>,
     pub tolerance: Option<&'a FaultTolerance>,
@@ -146,6 +148,7 @@ impl Situation<'_> {
         found.extend(self.redundancy());
         found.extend(self.segment_faults());
         found.extend(self.packet_loss());
+        found.extend(self.flapping());
         found.extend(self.unpolled_nodes());
         found.extend(self.unconfirmed_subnets());
         found.extend(self.lost_relay());
@@ -456,16 +459,21 @@ impl Situation<'_> {
             let health = health.filter(|_| state.cause == StateCause::Checks);
             let warms = health.is_some_and(|h| h.warms);
             let (name, status) = (place.name(), state.status_text(None));
-            let is_passive = server_status::is_passive(self.facts, self.overlay, &place);
-            let text = match health {
+            let is_spare = server_status::is_passive(self.facts, self.overlay, &place);
+let silence = self.unanswered_spares.get(&place.id).filter(|_| is_spare && !warms);
+let is_passive = is_spare && silence.is_none();
+let text = match (health, silence) {
+(_, Some(last)) => format!(
+                    "server {name} is DOWN and cannot take over: it does not answer its check ({last})"
+                ),
                 _ if is_passive => format!(
                     "server {name} is passive: it fails its check while another server is active"
                 ),
-                Some(_) if warms => {
+                _ if warms => {
                     format!("server {name} is warming up, and gets clients afterwards")
                 }
-                Some(health) => format!("server {name} is DOWN: {}", health.why.describe()),
-                None => format!("server {name} is {status}"),
+                (Some(health), _) => format!("server {name} is DOWN: {}", health.why.describe()),
+                _ => format!("server {name} is {status}"),
             };
             let is_planned = place
                 .node_id()

@@ -19,6 +19,7 @@
 mod briefing;
 mod channel;
 mod deferred;
+mod drills;
 mod gathering;
 mod health;
 mod history;
@@ -26,6 +27,7 @@ mod lane;
 mod ledger;
 mod outbox;
 mod quorum_loss;
+mod repeats;
 
 pub use briefing::{Briefing, News, OpenProblem};
 

@@ -65,8 +65,6 @@ pub enum ProblemKind {
     NotJoined,
     /// A service has reached `maxconn`, so new connections must wait.
     FrontendFull,
-    /// The VIPs have moved more than once within a minute.
-    VipFlapping,
     /// A change of the timing is incomplete.
     TimingChange,
     /// A channel's rate limit or hours hold back an alert.

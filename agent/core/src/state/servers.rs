@@ -177,13 +177,8 @@ impl Facts {
             let server = format!("{backend}/{server}");
             let before = health.get_mut(&change.server);
             let was_up = before.as_ref().is_none_or(|h| h.up);
-            // No failed check preceded such a warm-up, so its failure needs an event.
-            let failed_to_return = self.active_version.0 >= 2
-                && !(change.up || change.warms)
-                && (before.as_ref()).is_some_and(|h| {
-                    [HealthReason::MAINTENANCE, HealthReason::RESTART]
-                        .contains(&h.why.code.as_str())
-                });
+            let fails = !change.up && !change.warms;
+            let failed_to_return = fails && before.as_deref().is_some_and(|h| self.is_returning(h));
             match before {
                 // The state is unchanged, so keep its time and reason.
                 Some(known) if known.up == change.up && !failed_to_return => {
@@ -219,6 +214,15 @@ impl Facts {
         self.servers_lost(lost, first, at);
         self.note_unserved(served.unwrap_or_default(), at);
         Outcome::Done
+    }
+
+    /// Whether a failure of a server that is not up yet gets its own reason and event.
+    fn is_returning(&self, health: &HealthRecord) -> bool {
+        match self.active_version.0 {
+            6.. => health.warms,
+            2..6 => [HealthReason::MAINTENANCE, HealthReason::RESTART].contains(&&*health.why.code),
+            _ => false,
+        }
     }
 
     /// Pins clients, replacing any runtime pin of the same clients in that backend.

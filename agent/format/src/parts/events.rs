@@ -137,6 +137,7 @@ enums! {
         [6] 26 => LeftOut,
         [6] 27 => ServerHung,
         [6] 28 => PacketLoss,
+        [6] 29 => VipFlapping,
     }
     EventTarget { 0 => Node(name: String), 1 => Servers(names: Vec<String>) }
     TrustChange {

@@ -59,7 +59,6 @@ impl Grouping<'_> {
         for id in ids {
             for symptom in self.take(id.kind, &id.subject) {
                 let mut card = match id.kind {
-                    ProblemKind::VipFlapping => flapping(),
                     ProblemKind::TimingChange => self.timing_change(),
                     kind => self.explain(kind.as_condition(), &symptom),
                 };
@@ -257,6 +256,7 @@ impl Grouping<'_> {
                 "It may be unable to take over if another node fails.",
                 format!("Check the network connection and the switch of {subject}."),
             ),
+            VipFlapping => flapping(),
             PacketLoss => self.packet_loss(subject),
             ProbeMissing => words(
                 format!("The outer load balancer does not check {subject}."),

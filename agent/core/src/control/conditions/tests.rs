@@ -32,6 +32,7 @@ struct Site {
     survivor: Option<NodeId>,
     probe: VipVerdict,
     links: LinkLosses,
+    unanswered_spares: BTreeMap<ServerId, String>,
     unreachable: BTreeSet<NodeId>,
     reports: BTreeMap<NodeId, NodeReport>,
     tracker: Tracker,
@@ -72,6 +73,7 @@ impl Site {
             survivor: None,
             probe: VipVerdict::Reachable,
             links: LinkLosses::default(),
+            unanswered_spares: BTreeMap::new(),
             unreachable: BTreeSet::new(),
             reports: (1..=3).map(|i| (node(i), eligible.clone())).collect(),
             tracker: Tracker::new("node-1", FAILOVER_TIMEOUT, at_ms(0)),
@@ -134,6 +136,7 @@ impl Site {
             confirmation: self.confirmation,
             probe: &self.probe,
             links: &self.links,
+            unanswered_spares: &self.unanswered_spares,
             unreachable: &self.unreachable,
             reports: &self.reports,
             tolerance: Some(&tolerance),
@@ -503,6 +506,20 @@ fn a_witness_need_not_be_able_to_own_the_vip() {
 }
 
 #[test]
+fn the_warning_about_two_failovers_ends_after_ten_minutes() {
+    let mut site = Site::new();
+    std::sync::Arc::make_mut(&mut site.state.facts)
+        .active_version
+        .0 = 6;
+    site.apply(vip_owner(2, 2, "elected"));
+    assert!(site.run(20).is_empty());
+    site.apply(vip_owner(1, 3, "elected"));
+    assert_eq!(site.run(590), ["2 vip-flapping warning"]);
+    assert!(site.run(20).concat().contains("vip-steady"));
+    assert!(site.found().is_empty());
+}
+
+#[test]
 fn planned_moves_are_notices_and_do_not_count_as_flapping() {
     let mut site = Site::new();
     let maintenance = HandoverReason::Administrative {
@@ -613,6 +630,24 @@ fn drill_events_are_marked_and_do_not_count_as_flapping() {
         Vec::from_iter(changes.map(|r| r.is_during_drill)),
         [false, true, false, true, false]
     );
+}
+
+#[test]
+fn a_passive_server_has_an_alert_only_while_it_does_not_answer() {
+    let mut site = Site::new();
+    std::sync::Arc::make_mut(&mut site.state.facts)
+        .active_version
+        .0 = 6;
+    let mut config = site_config(check(CheckKind::Icmp));
+    config.backends[0].expected_up = 2;
+    site.apply(configure(config));
+    site.health(3, false, "L7STS");
+    assert!(site.run(30).concat().contains("server-up"));
+    let server = site.state.facts.server_id("b", "s3").unwrap();
+    site.unanswered_spares.insert(server, "L4CON".to_owned());
+    assert_eq!(site.run(60), ["8 server-down warning"]);
+    site.unanswered_spares.clear();
+    assert!(site.run(30).concat().contains("server-up"));
 }
 
 #[test]

@@ -13,13 +13,14 @@ use crate::control::availability::port_of_subject;
 use crate::control::controller::{Controller, QUORUM_GRACE, RaftRole};
 use crate::control::vip_probe::UNTIL_REPORTED;
 use crate::model::{Protocol, Severity};
-use crate::state::Facts;
 use crate::state::direct::any_problem;
 use crate::state::events::condition::ConditionNote;
 use crate::state::events::filter::first_version;
 use crate::state::events::rating::{open_conditions, unreported_conditions};
 use crate::state::events::typed::{FIRST_VERSION, TypedEvent};
+use crate::state::overlay::Overlay;
 use crate::state::restarts::Restart;
+use crate::state::{Facts, placement, server_status};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -227,7 +228,7 @@ impl Tracker {
                     && unreported_conditions(facts).contains_key(&key);
             }
             let ends = self.ends(now.saturating_since(since), facts);
-            let ends = ends.chain(self.eased(now));
+            let ends = ends.chain(self.eased(now, facts));
             let notes = self.beginnings(now, facts).chain(ends).take(CHANGES_MAX);
             changes.extend(notes.map(Change::Record));
             for ((kind, node), seen) in &self.seen {
@@ -248,7 +249,7 @@ impl Tracker {
             QuorumLost | VipDown => self.fails_over_in(),
             NodeDown | NodeIneligible | RedundancyLost | DirectFailed | ServerDown => RESTART,
             BackendDown | PortDown | HookFailed | NodeStale | DiskFault | AdapterFault
-            | BackupFailed | NodeOverdue | PacketLoss | ServerHung => CONFIRMED,
+            | BackupFailed | NodeOverdue | PacketLoss | ServerHung | VipFlapping => CONFIRMED,
             SegmentFault | ProbeMissing | StopPending | LeftOut => RESTART,
             ChannelFailed => RECEIVER_RESTART,
             ExtraActive => SWITCHOVER,
@@ -326,6 +327,7 @@ impl Tracker {
                     ConditionKind::PortDown
                     | ConditionKind::ExtraActive
                     | ConditionKind::PacketLoss
+                    | ConditionKind::VipFlapping
                     | ConditionKind::ServerHung => {
                         facts.active_version >= first_version(key.0.word())
                     }
@@ -351,11 +353,11 @@ impl Tracker {
     }
 
     /// Ends what has become less severe. Once that is recorded, it begins at its present severity.
-    fn eased(&self, now: Instant) -> impl Iterator<Item = TypedEvent> {
+    fn eased(&self, now: Instant, facts: &Facts) -> impl Iterator<Item = TypedEvent> {
         self.open.1.iter().filter_map(move |(key, announced)| {
             let seen = self.seen.get(key)?;
             let has_eased = seen.condition.severity < *announced
-                && key.0 != ConditionKind::ServerDown
+                && (key.0 != ConditionKind::ServerDown || is_passive(facts, &key.1))
                 && seen.last == now
                 && now.saturating_since(seen.steady_since) >= EASED_AFTER;
             has_eased.then(|| end(key, *announced, &eased_text(&seen.condition)))
@@ -458,6 +460,12 @@ fn server_named(facts: &Facts, path: &str) -> Option<ServerId> {
     facts.server_id(backend, server)
 }
 
+/// Unlike a server that warms up, a passive one gets no verdict that would end its failure.
+fn is_passive(facts: &Facts, path: &str) -> bool {
+    let place = server_named(facts, path).and_then(|id| placement::of(facts, id));
+    place.is_some_and(|place| server_status::is_passive(facts, &Overlay::default(), &place))
+}
+
 fn is_port_configured(facts: &Facts, subject: &str) -> bool {
     port_of_subject(subject).is_some_and(|(name, port)| {
         let frontends = facts.config.frontends.iter().filter(|f| f.name == name);
@@ -542,6 +550,7 @@ fn end_text(facts: &Facts, (kind, subject): &Key) -> String {
         ),
         ProbeMissing => format!("{subject} no longer waits for polls of its owner probe"),
         PacketLoss => format!("{subject} no longer has heavy packet loss"),
+        VipFlapping => "the virtual IPs no longer keep moving".to_owned(),
         NodeStale => format!("{subject} has current data again"),
         AdapterFault => format!("{subject} no longer has a network adapter fault"),
         DiskFault => format!("the disk of {subject} no longer has a problem"),

@@ -19,6 +19,7 @@ use crate::control::vip_check::{ObstacleKind, VipCheckState};
 use crate::control::vip_probe::{ProbeContext, VipVerdict};
 use crate::state::Facts;
 use crate::state::overlay::Overlay;
+use crate::state::placement;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -78,6 +79,20 @@ impl Controller {
             last: warming.why.to_string(),
             ..CheckReport::default()
         })
+    }
+
+    /// The servers that may be passive and have not answered their latest check, with its result. The
+    /// replicated health keeps only the first failure.
+    pub fn unanswered_spares(&self) -> BTreeMap<ServerId, String> {
+        let facts = self.facts();
+        let backends = facts.config.backends.iter().filter(|b| b.expected_up > 0);
+        backends
+            .flat_map(|backend| placement::in_backend(facts, backend))
+            .filter_map(|place| {
+                let report = self.check_report(place.id)?;
+                report.is_unanswered.then_some((place.id, report.last))
+            })
+            .collect()
     }
 
     /// A server that this VIP owner cannot check, although it can open other connections. On Linux,

@@ -8,8 +8,8 @@
 //! is and when it ends, because only an event causes the next message. An event is news unless a
 //! sent alert accounts for it.
 
-use super::gathering::awaits_drill;
-use super::history::History;
+use super::drills::{DrillRun, is_part_of_drill};
+use super::history::{History, key_of, needs_attention};
 use super::quorum_loss::QuorumLoss;
 use super::{NotifyContext, Outgoing};
 use crate::base::text::abbreviated;
@@ -22,7 +22,8 @@ use crate::state::events::{EventKind, EventRecord};
 use crate::state::failover_report::{FailoverReport, FailoverSubject};
 use crate::state::notify::{ConditionKey, SentAlert};
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,8 +31,6 @@ use std::time::Duration;
 pub(super) const SYMPTOMS_WITHIN: Duration = Duration::from_secs(60);
 /// The characters of a stored headline.
 const HEADLINE_MAX: usize = 200;
-/// Stands for the events of a drill.
-const DRILL: ConditionKey = (ConditionKind::MaintenanceLock, String::new());
 
 /// The content of a message to people.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -40,6 +39,8 @@ pub struct Briefing {
     pub news: Vec<News>,
     /// The other problems, most severe first.
     pub remaining: Vec<OpenProblem>,
+    /// The services whose backends have failed.
+    pub failed_services: BTreeSet<String>,
     /// The sender knew the current problems, so `remaining` lacks none.
     pub is_complete: bool,
     /// The channel's alerts after this message.
@@ -69,10 +70,8 @@ pub enum News {
         /// Why the previous owner handed over or was silent, if an event says so.
         cause: Option<String>,
     },
-    /// The VIP has moved twice within a minute, and no outage is known.
-    Flapping,
-    /// A drill that was running at this time has ended.
-    Drill(Timestamp),
+    /// A drill has ended. If it has a report, that was stored in this period.
+    Drill(Range<Timestamp>),
     /// The message's event with this index belongs to no problem.
     Event(usize),
 }
@@ -111,6 +110,8 @@ pub(super) struct Editor<'a> {
     history: &'a History,
     problems: &'a [Problem],
     knows_problems: bool,
+    /// The message may call the problems open, because an event will end at least one of them.
+    lists_problems: bool,
     quorum_loss: Option<&'a QuorumLoss>,
     m: &'a NotifyContext<'a>,
     news: Vec<News>,
@@ -129,6 +130,7 @@ impl<'a> Editor<'a> {
             history,
             problems: problems.unwrap_or_default(),
             knows_problems: problems.is_some(),
+            lists_problems: problems.is_some_and(|all| history.will_end_any(all, m.facts)),
             quorum_loss,
             m,
             news: Vec::new(),
@@ -156,9 +158,14 @@ impl<'a> Editor<'a> {
         if self.news.iter().all(is_about_move) && moves.all(|e| self.loss_behind(e).is_some()) {
             self.news.clear();
         }
+        if !self.news.is_empty() {
+            self.adopt_older_problems();
+        }
         let mut briefing = Briefing {
+            failed_services: self.failed_services(),
             remaining: self.remaining(),
-            is_complete: self.knows_problems,
+            is_complete: self.lists_problems
+                || (self.knows_problems && !self.problems.iter().any(needs_attention)),
             news: self.news,
             alerts: self.alerts,
             alerts_before: Vec::new(),
@@ -167,9 +174,32 @@ impl<'a> Editor<'a> {
         briefing
     }
 
+    /// A message lists the problems that predate the channel as open, so their ends become news.
+    fn adopt_older_problems(&mut self) {
+        for problem in self.problems.iter().filter(|p| needs_attention(p)) {
+            let is_older = |s: &Symptom| {
+                let episode = self.history.open(&key_of(&s.id));
+                episode.is_some_and(|episode| episode.predates_channel)
+            };
+            let has_alert = self.alerts.iter().any(|a| self.is_about(a, problem));
+            if !has_alert && problem.symptoms.iter().any(is_older) {
+                self.open_alert(problem);
+            }
+        }
+    }
+
+    fn failed_services(&self) -> BTreeSet<String> {
+        let symptoms = self.problems.iter().flat_map(|p| &p.symptoms);
+        symptoms
+            .filter(|s| s.is(ConditionKind::BackendDown) && s.severity == Severity::Critical)
+            .flat_map(|s| self.m.facts.frontends_of(&s.id.subject))
+            .map(|frontend| frontend.name.clone())
+            .collect()
+    }
+
     /// Whether an alert has reported the event ahead of its turn.
     fn is_known(&self, event: &Outgoing) -> bool {
-        let keys = [topic(event, self.history), event.ends()];
+        let keys = [topic(event, self.history, self.m), event.ends()];
         // A node's own alerts all have the number 0, so the number cannot show a repetition.
         let is_local_beginning = event.event.seq == 0 && event.begins().is_some();
         let is_reported = |key: &ConditionKey| {
@@ -195,14 +225,15 @@ impl<'a> Editor<'a> {
 
     fn read(&mut self, index: usize, events: &[Outgoing]) {
         let event = &events[index];
-        let Some(key) = topic(event, self.history) else {
+        if is_part_of_drill(event, self.history) {
+            return self.drill(event);
+        }
+        let Some(key) = topic(event, self.history, self.m) else {
             return self.read_other(index, events);
         };
         let is_open = self.history.open(&key).is_some();
         let has_alert = self.alert_with(&key).is_some();
-        if key == DRILL {
-            self.drill(event);
-        } else if is_open && event.begins().is_some() {
+        if is_open && (event.begins().is_some() || is_flapping_alarm(event)) {
             self.begin(key, event);
         } else if has_alert && event.severity < Severity::Critical {
             // A symptom has come or gone, and its problem continues.
@@ -217,18 +248,9 @@ impl<'a> Editor<'a> {
         let event = &events[index];
         if let EventKind::OwnerChanged { node, .. } = &event.event.what {
             self.failover(node, event, &events[..index]);
-        } else if is_flapping_alarm(event) && self.finds_no_outage() {
-            self.news.push(News::Flapping);
         } else if !(is_handover(event) && events[index..].iter().any(is_move)) {
             self.news.push(News::Event(index));
         }
-    }
-
-    /// Whether neither the status nor the log has an outage.
-    fn finds_no_outage(&self) -> bool {
-        let observed = self.problems.iter().map(|p| p.severity);
-        let logged = self.remaining().into_iter().map(|p| p.severity);
-        self.knows_problems && observed.chain(logged).all(|s| s < Severity::Critical)
     }
 
     /// Announces the problem of a condition, or adds the condition to that problem's alert.
@@ -404,7 +426,7 @@ impl<'a> Editor<'a> {
         self.open_alert(problem);
         // No message lists a notice as open.
         if let Some(unlisted) = self.alerts.last_mut()
-            && problem.severity == Severity::Notice
+            && (problem.severity == Severity::Notice || !self.lists_problems)
         {
             unlisted.severity = Severity::Notice;
         }
@@ -415,7 +437,8 @@ impl<'a> Editor<'a> {
         let episode = self.history.latest(&key);
         let is_back_with_node = matches!(event.event.what, EventKind::ServerWentDown { .. })
             && self.loss_behind(event).is_some();
-        if !is_back_with_node {
+        let predates_channel = episode.is_some_and(|e| e.predates_channel);
+        if !is_back_with_node && !predates_channel {
             let headline = match &key {
                 (ConditionKind::QuorumLost, node) if event.event.seq == 0 => {
                     format!("{node} had no quorum")
@@ -494,14 +517,18 @@ impl<'a> Editor<'a> {
 
     /// The result stands for all events of a drill, in both lanes.
     fn drill(&mut self, event: &Outgoing) {
-        if !awaits_drill(self.m) {
-            self.news.push(News::Drill(event.event.at));
-            self.mark_known(DRILL, self.m.facts.events.last_seq());
+        let run = DrillRun::of(&event.event, self.m.facts);
+        if run.is_over(self.m) {
+            self.mark_known(run.key(), self.m.facts.events.last_seq());
+            self.news.push(News::Drill(run.period));
         }
     }
 
     fn remaining(&self) -> Vec<OpenProblem> {
-        let current = self.problems.iter().filter(|p| needs_attention(p));
+        let current = self
+            .problems
+            .iter()
+            .filter(|p| self.lists_problems && needs_attention(p));
         let mut remaining = Vec::from_iter(current.map(|p| self.describe(p)));
         // This node may be unable to observe what an alert has reported.
         for alert in &self.alerts {
@@ -537,31 +564,19 @@ impl<'a> Editor<'a> {
 }
 
 /// The condition under which an alert accounts for the event.
-pub(super) fn topic(event: &Outgoing, history: &History) -> Option<ConditionKey> {
-    let is_drilled = event.is_during_drill && event.severity < Severity::Critical;
-    if let Some(key) = event.begins().or_else(|| event.ends()) {
-        // A drill takes nodes away on purpose, but each must have returned.
-        let is_intended = is_drilled
-            && matches!(
-                key.0,
-                ConditionKind::NodeDown | ConditionKind::RedundancyLost
-            )
-            && history.open(&key).is_none();
-        return Some(if is_intended { DRILL } else { key });
-    }
-    let is_routine = event.severity < Severity::Warning && event.event.by.is_empty();
-    match (&event.event.what, event.event.what.typed()) {
-        (_, Some(TypedEvent::Drill { .. })) => Some(DRILL),
-        (EventKind::OwnerChanged { .. } | EventKind::LockReturned, _)
-        | (_, Some(TypedEvent::Handover { .. } | TypedEvent::Stall { .. }))
-            if is_drilled =>
-        {
-            Some(DRILL)
-        }
-        (_, Some(TypedEvent::Stall { node, .. })) => {
-            Some((ConditionKind::NodeDown, node.to_owned()))
-        }
-        _ => (is_drilled && is_routine).then_some(DRILL),
+pub(super) fn topic(
+    event: &Outgoing,
+    history: &History,
+    m: &NotifyContext<'_>,
+) -> Option<ConditionKey> {
+    if is_part_of_drill(event, history) {
+        Some(DrillRun::of(&event.event, m.facts).key())
+    } else if is_flapping_alarm(event) {
+        Some((ConditionKind::VipFlapping, String::new()))
+    } else if let Some(TypedEvent::Stall { node, .. }) = event.event.what.typed() {
+        Some((ConditionKind::NodeDown, node.to_owned()))
+    } else {
+        event.typed_key().filter(|_| event.condition.is_some())
     }
 }
 
@@ -571,15 +586,11 @@ const fn is_move(event: &Outgoing) -> bool {
 
 fn is_flapping_alarm(event: &Outgoing) -> bool {
     matches!(event.event.what, EventKind::OwnerFlapping { .. })
-        && event.severity == Severity::Critical
+        && event.severity >= Severity::Warning
 }
 
 fn is_handover(event: &Outgoing) -> bool {
     matches!(event.event.what.typed(), Some(TypedEvent::Handover { .. }))
-}
-
-fn key_of(id: &ProblemId) -> ConditionKey {
-    (id.kind.as_condition(), id.subject.clone())
 }
 
 fn shares_symptom(alert: &SentAlert, problem: &Problem) -> bool {
@@ -587,12 +598,6 @@ fn shares_symptom(alert: &SentAlert, problem: &Problem) -> bool {
         .symptoms
         .iter()
         .any(|s| alert.conditions.contains_key(&key_of(&s.id)))
-}
-
-/// Advisories and planned work appear in no alert about something else.
-fn needs_attention(problem: &Problem) -> bool {
-    let is_fault = |s: &Symptom| s.severity >= Severity::Warning && !s.is(ConditionKind::Advisory);
-    problem.symptoms.iter().any(is_fault)
 }
 
 /// The problem of a condition that the status does not explain.

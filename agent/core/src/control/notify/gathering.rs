@@ -2,13 +2,12 @@
 //! every wait.
 
 use super::NotifyContext;
+use super::drills::{DrillRun, is_step};
 use super::history::History;
 use super::ledger::stored_alerts;
 use crate::base::time::outlasting;
 use crate::control::conditions::RESTART;
-use crate::control::drill;
 use crate::model::{NotifyChannel, Severity};
-use crate::state::events::EventKind;
 use crate::state::events::rating::Rated;
 use crate::state::events::typed::TypedEvent;
 use std::time::Duration;
@@ -17,14 +16,14 @@ use std::time::Duration;
 pub(super) const FAILOVER_WAIT: Duration = outlasting(10, &[RESTART]);
 /// The same, if the leader has noticed a lost node late.
 const LOST_NODE_WAIT: Duration = outlasting(13, &[FAILOVER_WAIT]);
+/// By this time the alarm about two failovers has its condition.
+const FLAPPING_WAIT: Duration = Duration::from_secs(5);
 /// The servers that end an outage pass their checks at different moments.
 const OUTAGE_END_WAIT: Duration = Duration::from_secs(10);
 /// The application of a rebooted machine passes its checks later than its agent answers.
 const RECOVERY_WAIT: Duration = Duration::from_secs(25);
 /// A real warning waits behind the failovers of a drill for at most this long.
 const DRILL_WAIT: Duration = Duration::from_secs(300);
-/// The client stores a drill's report after it has released the lock.
-const DRILL_REPORT_WAIT: Duration = Duration::from_secs(5);
 
 /// Whether the `pending` events of one lane should wait.
 pub(super) fn waits(notify: &NotifyChannel, pending: &[Rated<'_>], m: &NotifyContext<'_>) -> bool {
@@ -34,11 +33,21 @@ pub(super) fn waits(notify: &NotifyChannel, pending: &[Rated<'_>], m: &NotifyCon
     // An event from a clock that is ahead does not wait.
     let is_within =
         |r: &Rated<'_>, wait: Duration| (r.event.at..r.event.at + wait).contains(&m.wall);
-    let is_step = |r: &Rated<'_>| matches!(r.event.what.typed(), Some(TypedEvent::Drill { .. }));
-    if let Some(first) = pending.iter().find(|r| r.is_during_drill || is_step(r))
+    // No later event would report the result of a drill whose last event has been passed.
+    let mut unlocks = pending.iter().filter(|r| r.ends_drill());
+    if unlocks.any(|r| DrillRun::of(r.event, m.facts).awaits_report(m.wall)) {
+        return true;
+    }
+    if let Some(first) = pending
+        .iter()
+        .find(|r| r.is_during_drill || is_step(r.event))
         && !pending.iter().any(|r| r.is_urgent && r.change.is_some())
     {
-        return is_within(first, DRILL_WAIT) && awaits_drill(m);
+        return is_within(first, DRILL_WAIT) && !DrillRun::of(first.event, m.facts).is_over(m);
+    }
+    let alarm = pending.iter().find(|r| r.is_flapping_alarm());
+    if alarm.is_some_and(|alarm| is_within(alarm, FLAPPING_WAIT)) {
+        return true;
     }
     if let Some(first) = pending.iter().find(|r| r.is_failover()) {
         return is_within(first, FAILOVER_WAIT)
@@ -55,22 +64,8 @@ pub(super) fn waits(notify: &NotifyChannel, pending: &[Rated<'_>], m: &NotifyCon
     is_within(first, wait) && is_partial_recovery(notify, pending, m)
 }
 
-/// Whether a drill is running, or has only just ended.
-pub(super) fn awaits_drill(m: &NotifyContext<'_>) -> bool {
-    let lock = m.facts.maintenance.as_ref();
-    let is_running = drill::is_running(m.facts) && lock.is_some_and(|lock| lock.expires > m.wall);
-    let releases = m
-        .facts
-        .events
-        .kept()
-        .filter(|e| e.what == EventKind::LockReturned);
-    is_running
-        || releases
-            .last()
-            .is_some_and(|e| (e.at..e.at + DRILL_REPORT_WAIT).contains(&m.wall))
-}
-
-/// Whether the events report no new fault, and end some but not all conditions of an alert.
+/// Whether the events report no new fault, and end some but not all conditions of an alert, or
+/// some but not all outages.
 fn is_partial_recovery(
     notify: &NotifyChannel,
     pending: &[Rated<'_>],
@@ -88,9 +83,12 @@ fn is_partial_recovery(
         .iter()
         .filter_map(|r| r.change.filter(|c| c.has_ended));
     let ended = Vec::from_iter(ends.map(|c| (c.kind, c.subject.to_owned())));
+    let ends_outage = pending.iter().any(|r| r.is_urgent && r.change.is_some());
     let history = History::of(notify, m.facts);
     stored_alerts(notify, m).iter().any(|alert| {
-        history.standing(alert).is_some()
-            && ended.iter().any(|key| alert.conditions.contains_key(key))
+        let standing = history.standing(alert);
+        let has_shrunk = ended.iter().any(|key| alert.conditions.contains_key(key));
+        // Services that return together have their ends logged over several seconds.
+        (standing.is_some() && has_shrunk) || (ends_outage && standing == Some(Severity::Critical))
     })
 }

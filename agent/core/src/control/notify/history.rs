@@ -3,9 +3,10 @@
 use super::Outgoing;
 use crate::base::time::Timestamp;
 use crate::control::conditions::ConditionKind;
+use crate::control::problem::{Problem, ProblemId, Symptom};
 use crate::model::{NotifyChannel, Severity};
 use crate::state::Facts;
-use crate::state::events::rating::{Rated, rated};
+use crate::state::events::rating::{Rated, open_conditions, rated, unreported_conditions};
 use crate::state::events::{EventKind, EventRecord};
 use crate::state::notify::{ConditionKey, SentAlert};
 use std::collections::BTreeMap;
@@ -19,6 +20,8 @@ pub(super) struct Episode {
     pub(super) last_event: u64,
     pub(super) began: Timestamp,
     pub(super) ended: Option<Timestamp>,
+    /// The channel did not exist at its beginning, or did not select it then.
+    pub(super) predates_channel: bool,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -33,7 +36,8 @@ impl History {
             if change.has_ended {
                 history.end(&key, r.event);
             } else {
-                history.begin(key, change.severity, r.event);
+                let episode = history.begin(key, change.severity, r.event);
+                episode.predates_channel = predates(&r, notify, facts);
             }
         }
         history
@@ -62,6 +66,7 @@ impl History {
             last_event: event.seq,
             began: event.at,
             ended: None,
+            predates_channel: false,
         };
         let episode = self.0.entry(key).or_insert(new);
         if episode.ended.is_some() || episode.severity < severity {
@@ -88,6 +93,21 @@ impl History {
 
     pub(super) fn open(&self, key: &ConditionKey) -> Option<&Episode> {
         self.latest(key).filter(|episode| episode.ended.is_none())
+    }
+
+    /// Whether people can hear of the end of any of the problems. A fault that is over within its delay
+    /// has no event, and a reboot hides its events.
+    pub(super) fn will_end_any(&self, problems: &[Problem], facts: &Facts) -> bool {
+        // A channel that selects only outages is still told which warnings remain.
+        let logged = open_conditions(facts);
+        let hidden = unreported_conditions(facts);
+        let faults = problems.iter().filter(|p| needs_attention(p));
+        faults.flat_map(|p| &p.symptoms).any(|symptom| {
+            let key = key_of(&symptom.id);
+            let selected = self.open(&key).map(|episode| episode.severity);
+            let visible = logged.get(&key).filter(|_| !hidden.contains_key(&key));
+            selected.max(visible.copied()) >= Some(Severity::Warning)
+        })
     }
 
     /// When the problem that an alert names was over.
@@ -127,4 +147,28 @@ impl History {
             .max()?;
         Some(highest.min(alert.severity))
     }
+}
+
+/// Whether the channel was added, or began to select the event, after that happened.
+/// A renamed channel keeps its readers.
+fn predates(r: &Rated<'_>, notify: &NotifyChannel, facts: &Facts) -> bool {
+    let is_same = |then: &NotifyChannel| then.name == notify.name || then.to == notify.to;
+    let then = facts.history.iter().find(|h| h.version >= r.config_version);
+    then.is_some_and(|then| {
+        !then
+            .config
+            .notifies
+            .iter()
+            .any(|then| is_same(then) && r.is_wanted_by(then))
+    })
+}
+
+pub(super) fn key_of(id: &ProblemId) -> ConditionKey {
+    (id.kind.as_condition(), id.subject.clone())
+}
+
+/// Advisories and planned work appear in no alert about something else.
+pub(super) fn needs_attention(problem: &Problem) -> bool {
+    let is_fault = |s: &Symptom| s.severity >= Severity::Warning && !s.is(ConditionKind::Advisory);
+    problem.symptoms.iter().any(is_fault)
 }

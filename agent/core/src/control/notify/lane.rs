@@ -7,6 +7,8 @@
 //! - no event is sent while an earlier one of its condition is under way.
 
 use super::channel::{Backoff, Hold, Verdict};
+use super::drills::is_step;
+use super::repeats::has_news;
 use super::{
     CLAIM_TIMEOUT, DeliveryAttempt, NotifyAction, NotifyContext, Outgoing, Restriction, Route,
     gathering,
@@ -17,7 +19,6 @@ use crate::state::events::condition::{ConditionKind, ConditionNote};
 use crate::state::events::rating::{Rated, rated};
 use crate::state::events::typed::TypedEvent;
 use crate::state::notify::{AuditHead, DeliveryClaim, DeliveryCursor, Lane, LaneKey, NotifyStep};
-use crate::state::placement;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -91,6 +92,12 @@ impl<'a> LaneView<'a> {
         };
         let wanted = rated(facts).filter(|r| r.event.seq > own && r.is_wanted_by(notify));
         let mut wanted: Vec<Rated<'a>> = wanted.collect();
+        // To people, CRITICAL means an outage. Programs keep the event's released severity.
+        if notify.is_read_by_people() {
+            for alarm in wanted.iter_mut().filter(|r| r.is_flapping_alarm()) {
+                alarm.severity = Severity::Warning;
+            }
+        }
         let urgent = wanted.iter().filter(|r| is_urgent(r));
         let last_urgent: BTreeMap<_, _> = urgent
             .filter_map(|r| Some((r.change?.key(), r.event.seq)))
@@ -144,30 +151,6 @@ impl<'a> LaneView<'a> {
         self.rate() == Some(NotifyChannel::DEFAULT_RATE_LIMIT)
     }
 
-    /// Whether `pending` has a warning that the channel has not received in this period of the rate
-    /// limit. The answer comes from the event log, so a new leader takes no repeat for news.
-    fn has_new_problem(&self, pending: &[Rated<'_>]) -> bool {
-        let facts = self.m.facts;
-        let mut reported: BTreeSet<ProblemKey> = BTreeSet::new();
-        for r in rated(facts) {
-            if r.event.at < self.cursor.counted_since || !r.is_wanted_by(self.notify) {
-                continue;
-            }
-            // A server that fails on a running machine has another problem than that machine's reboot.
-            let absence = r.change.filter(|c| c.kind == ConditionKind::NodeDown);
-            if let Some(node) = absence.and_then(|c| facts.member_named(c.subject)) {
-                let servers =
-                    BTreeSet::from_iter(placement::on_node(facts, node.id).map(|p| p.name()));
-                reported.retain(|key| !servers.contains(&key.subject));
-            }
-            if r.event.seq <= self.cursor.up_to {
-                reported.extend(ProblemKey::of(&r));
-            }
-        }
-        let mut problems = pending.iter().filter_map(ProblemKey::of);
-        problems.any(|key| !reported.contains(&key))
-    }
-
     /// The rule that is in force, whether or not any event waits.
     fn rule(&self) -> Option<Restriction> {
         let (cursor, m) = (self.cursor, self.m);
@@ -193,7 +176,8 @@ impl<'a> LaneView<'a> {
         let rule = self.rule()?;
         let is_exempt = matches!(rule, Restriction::RateLimit(_))
             && (pending.iter().any(is_loss)
-                || (self.has_default_rate() && self.has_new_problem(pending)));
+                || (self.has_default_rate()
+                    && has_news(self.notify, self.cursor, pending, self.m)));
         (!is_exempt).then_some(rule)
     }
 
@@ -211,13 +195,12 @@ impl<'a> LaneView<'a> {
         if !self.has_default_rate() {
             return false;
         }
-        let is_step =
-            |r: &Rated<'_>| matches!(r.event.what.typed(), Some(TypedEvent::Drill { .. }));
-        let Some(step) = rated(self.m.facts).filter(is_step).last() else {
+
+        let Some(step) = rated(self.m.facts).filter(|r| is_step(r.event)).last() else {
             return false;
         };
         let is_drill = |r: &Rated<'_>| {
-            (r.is_during_drill || is_step(r)) && r.event.at <= step.event.at + DRILL_STEP_MAX
+            (r.is_during_drill || is_step(r.event)) && r.event.at <= step.event.at + DRILL_STEP_MAX
         };
         let mut events = self.pending_in(self.key.1);
         events.retain(|r| r.event.seq <= up_to);
@@ -292,30 +275,6 @@ impl<'a> LaneView<'a> {
         let (cursor, rate) = (self.cursor, self.rate()?);
         let after = cursor.with(Some(rate), cursor.up_to, cursor.audit_head, self.m.wall);
         (after.counted >= rate.count).then(|| after.counted_since + rate.per)
-    }
-}
-
-/// Two warnings with the same key repeat each other.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct ProblemKey {
-    kind: String,
-    /// Empty unless the warning begins a condition.
-    subject: String,
-    /// A failure in a drill must not make a real one a repeat.
-    is_during_drill: bool,
-}
-
-impl ProblemKey {
-    fn of(r: &Rated<'_>) -> Option<ProblemKey> {
-        let (kind, subject) = match r.change {
-            Some(change) => (change.kind.word(), change.subject),
-            None => (r.event.what.kind(), ""),
-        };
-        (r.severity >= Severity::Warning).then(|| ProblemKey {
-            kind: kind.to_owned(),
-            subject: subject.to_owned(),
-            is_during_drill: r.is_during_drill,
-        })
     }
 }
 

@@ -210,7 +210,7 @@ fn relevant(
     let pending = pending.map(|r| Outgoing::of(&r));
     let topics = BTreeSet::from_iter(
         pending
-            .flat_map(|e| [topic(&e, history), e.ends()])
+            .flat_map(|e| [topic(&e, history, m), e.ends()])
             .flatten(),
     );
     let is_relevant = |alert: &&SentAlert| {

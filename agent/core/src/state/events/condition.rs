@@ -54,6 +54,9 @@ pub enum ConditionKind {
     SegmentFault,
     /// A node loses many packets, or is overloaded. The subject is empty if it can be either of two.
     PacketLoss,
+    /// Two failovers have happened within a minute, less than ten minutes ago. It describes the
+    /// past, so the status lists it under `advisories`.
+    VipFlapping,
     /// Some member may not know yet that `on_quorum_loss` was changed to `"stop"`.
     StopPending,
     /// Packet mode drops frames with wrong checksums or an unknown VLAN tag, or Windows keeps no
@@ -81,7 +84,7 @@ pub enum ConditionKind {
 
 impl ConditionKind {
     /// The kinds whose beginning and end the [`Tracker`](crate::control::conditions::Tracker) announces.
-    pub const TRACKED: [ConditionKind; 23] = [
+    pub const TRACKED: [ConditionKind; 24] = [
         Self::QuorumLost,
         Self::VipDown,
         Self::VipUnreachable,
@@ -105,6 +108,7 @@ impl ConditionKind {
         Self::NodeOverdue,
         Self::ServerHung,
         Self::PacketLoss,
+        Self::VipFlapping,
     ];
 
     pub const fn is_cross_check(self) -> bool {
@@ -137,6 +141,7 @@ impl ConditionKind {
             Self::ChannelFailed => ("notify-failed", "notify-recovered"),
             Self::SegmentFault => ("segment-fault", "segment-recovered"),
             Self::PacketLoss => ("packet-loss", "packet-loss-ended"),
+            Self::VipFlapping => ("vip-flapping", "vip-steady"),
             Self::StopPending => ("stop-pending", "stop-settled"),
             Self::AdapterFault => ("adapter-fault", "adapter-recovered"),
             Self::PortDown => ("port-down", "port-up"),

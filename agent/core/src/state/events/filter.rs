@@ -117,6 +117,8 @@ pub const EVENT_NAMES: &[(&str, &str)] = &[
     ("server-answers", "that server no longer counts as hung"),
     ("packet-loss", "a node loses many packets"),
     ("packet-loss-ended", "that problem has ended"),
+    ("vip-flapping", "the virtual IPs keep moving"),
+    ("vip-steady", "that problem has ended"),
 ];
 
 /// The first record version whose agents match anything with this event name.

@@ -31,6 +31,8 @@ pub struct Rated<'a> {
     /// The node whose restart explains it.
     pub restart_of: Option<&'a str>,
     pub change: Option<ConditionChange<'a>>,
+    /// The configuration version under which it happened, or 0 without the context.
+    pub config_version: u64,
 }
 
 /// The condition that an event begins or ends.
@@ -83,6 +85,7 @@ impl<'a> Rated<'a> {
             is_urgent: began == Severity::Critical,
             is_during_drill: false,
             restart_of: None,
+            config_version: 0,
             change,
         }
     }
@@ -100,8 +103,26 @@ impl<'a> Rated<'a> {
         }
     }
 
+    pub fn ends_drill(&self) -> bool {
+        self.is_during_drill && self.event.what == EventKind::LockReturned
+    }
+
+    /// Whether the event reports two moves of the VIP, neither of which was planned.
+    pub const fn is_flapping_alarm(&self) -> bool {
+        self.is_urgent && matches!(self.event.what, EventKind::OwnerFlapping { .. })
+    }
+
     /// Whether the channel selects the event, or selects the beginning of what it ends.
     pub fn is_wanted_by(&self, channel: &NotifyChannel) -> bool {
+        // This condition gives the alarm about two moves its end. People get both in one alert.
+        if let Some(change) = self.change.filter(|c| c.kind == ConditionKind::VipFlapping)
+            && (change.has_ended || channel.is_read_by_people())
+            && channel.wants(&EventKind::OwnerFlapping {
+                node: String::new(),
+            })
+        {
+            return true;
+        }
         if !channel.is_read_by_people() {
             return self.is_selected_by(channel);
         }
@@ -122,10 +143,9 @@ impl<'a> Rated<'a> {
         match (&channel.wants, self.change) {
             (EventFilter::From(least), change) => {
                 // People get the result of every drill, which may be a warning.
-                let ends_drill = self.is_during_drill && self.event.what == EventKind::LockReturned;
                 let is_reminder =
                     matches!(self.event.what.typed(), Some(TypedEvent::LeftOut { .. }));
-                let is_for_people = (ends_drill || is_reminder)
+                let is_for_people = (self.ends_drill() || is_reminder)
                     && channel.is_read_by_people()
                     && *least <= Severity::Warning;
                 is_for_people
@@ -179,6 +199,7 @@ impl<'a> Earlier<'a> {
         let mut rated = Rated::alone(event);
         let within = |at: Timestamp, limit| event.at.saturating_since(at) <= limit;
         let mut is_planned = false;
+        rated.config_version = self.config_version;
         rated.is_during_drill = self.is_drilling;
         if let Some(change) = rated.change {
             rated.is_during_drill |= self.drilled.remove(&change.key()) && change.has_ended;

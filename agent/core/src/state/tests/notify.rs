@@ -28,6 +28,23 @@ fn backend_down_is_logged_once() {
 }
 
 #[test]
+fn a_failure_during_a_warm_up_has_its_own_reason_and_event() {
+    for (version, reason, events) in [(5, "L4TOUT", 0), (6, "L4CON", 1)] {
+        let mut log = Log::new();
+        Arc::make_mut(&mut log.state.facts).active_version.0 = version;
+        let server = log.server("s1");
+        let mut change = health_change(server, false, "L4TOUT");
+        log.ok(Command::Health(vec![change.clone()]));
+        change.warms = true;
+        log.ok(Command::Health(vec![change]));
+        log.health("s1", false);
+        log.health("s1", false);
+        assert_eq!(log.state.facts.health[&server].why, reason.into());
+        assert_eq!(logged(&log, "L4CON"), events);
+    }
+}
+
+#[test]
 fn two_moves_within_a_minute_are_an_alarm() {
     let mut log = Log::new();
     let mut epoch = 0;

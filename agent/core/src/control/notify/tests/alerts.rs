@@ -590,12 +590,12 @@ fn the_default_limit_holds_the_repeated_failures_of_a_server() {
     assert_eq!(world.flap("b/1", 5), 0);
     let until = Timestamp((DAY + 2 + HOUR) * 1000);
     assert_eq!(world.held(), Some(Restriction::RateLimit(until)));
-    assert_eq!(world.flap("b/2", 5), 1);
+    assert_eq!(world.flap("b/2", 5), 2);
     world.leader = 1;
     assert_eq!(world.flap("b/2", 5), 0);
-    assert_eq!(world.flap("b/3", 5), 1);
+    assert_eq!(world.flap("b/3", 5), 2);
     world.now += HOUR;
-    assert_eq!(world.counts(5), [9]);
+    assert_eq!(world.counts(5), [8]);
     assert_eq!(world.held(), None);
 
     let mut strict = World::new(vec![per_hour(1)]);
@@ -616,7 +616,7 @@ fn a_drill_spends_neither_the_limit_nor_the_first_failure() {
     assert_eq!(world.flap("b/2", 6), 12);
     world.event(EventKind::LockReturned);
     assert_eq!(world.flap("b/1", 6), 8);
-    assert_eq!(world.flap("b/2", 2), 1);
+    assert_eq!(world.flap("b/2", 2), 2);
 }
 
 #[test]
@@ -628,9 +628,19 @@ fn the_default_limit_passes_each_new_warning_once() {
             world.event(condition(kind, Severity::Warning, false));
             assert_eq!(world.counts(5).len(), messages, "{kind:?}");
         }
-        world.note("dns");
-        assert_eq!(world.counts(5).len(), messages);
+        for name in ["a", "b"] {
+            world.event(EventKind::Note {
+                kind: "certificate".to_owned(),
+                text: format!("{name} expires"),
+            });
+            assert_eq!(world.counts(5).len(), messages, "{name}");
+        }
     }
+    let ever_changing = (0..30).flat_map(|_| {
+        world.note("dns");
+        world.counts(5)
+    });
+    assert_eq!(ever_changing.count(), 10);
 }
 
 #[test]
@@ -653,5 +663,21 @@ fn a_failure_after_a_reboot_is_a_new_problem() {
         world.event(note.to_event());
     }
     assert_eq!(world.counts(5).len(), 1);
-    assert_eq!(world.flap("b/s1", 3), 1);
+    assert_eq!(world.flap("b/s1", 3), 2);
+}
+
+#[test]
+fn a_lasting_relapse_corrects_the_last_end() {
+    let mut world = World::with_default_limit();
+    assert_eq!(world.flap("x", 6), 10);
+    let mut messages = Vec::new();
+    for has_ended in [false, true, false] {
+        world.event(condition(
+            ConditionKind::ServerDown,
+            Severity::Warning,
+            has_ended,
+        ));
+        messages.push(world.counts(60).len());
+    }
+    assert_eq!(messages, [1, 0, 0]);
 }

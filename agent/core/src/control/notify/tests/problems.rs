@@ -137,7 +137,6 @@ fn summary(briefing: &Briefing) -> String {
             format!("ended {}", headline.as_deref().unwrap_or("outage"))
         }
         News::Failover { owner, .. } => format!("moved to {owner}"),
-        News::Flapping => "flapping, no outage".to_owned(),
         News::Drill(_) => "drill".to_owned(),
         News::Event(_) => "other".to_owned(),
     });
@@ -422,18 +421,102 @@ fn the_return_of_quorum_reports_an_outage_that_the_status_still_calls_a_warning(
 }
 
 #[test]
-fn the_flapping_alarm_says_whether_an_outage_is_known() {
-    for (fault, is_served) in [(NODE, true), (OUTAGE, false)] {
+fn two_quick_failovers_are_one_warning_with_an_end() {
+    let mut mailbox = Mailbox::new(mail("a"));
+    for epoch in 1..=3 {
+        mailbox.read(0, 20);
+        mailbox
+            .world
+            .apply(vip_owner(epoch % 2, epoch.into(), "elected"));
+    }
+    assert_eq!(mailbox.read(0, 2), NOTHING);
+    let flapping = (ConditionKind::VipFlapping, "", Warning);
+    assert_eq!(
+        mailbox.change(&[flapping], 600),
+        ["moved to node-1, warning "]
+    );
+    assert_eq!(mailbox.change(&[], 60), ["ended "]);
+}
+
+#[test]
+fn services_that_return_together_share_one_message() {
+    let mut mailbox = Mailbox::new(mail("a"));
+    let mut log = |fault, has_ended| {
+        mailbox.world.apply(Command::Record(note(fault, has_ended)));
+        mailbox.read(0, 3)
+    };
+    let second = (BackendDown, "c", Critical);
+    log(OUTAGE, false);
+    log(second, false);
+    assert_eq!(log(OUTAGE, true), NOTHING);
+    assert_eq!(log(second, true), ["ended event, ended event"]);
+}
+
+#[test]
+fn a_fault_without_an_event_is_not_left_open() {
+    let mut mailbox = Mailbox::without_quorum();
+    mailbox.faults = vec![NODE];
+    mailbox.raise(QUORUM, true);
+    assert_eq!(mailbox.read(0, 8), ["ended event"]);
+    mailbox.world.apply(Command::Record(note(NODE, false)));
+    assert_eq!(mailbox.read(0, 5), ["warning node-0"]);
+}
+
+#[test]
+fn a_new_channel_resolves_only_what_its_readers_know() {
+    let replaced_by = |channel: NotifyChannel| {
         let mut mailbox = Mailbox::new(mail("a"));
-        for epoch in 1..=3 {
-            mailbox.read(0, 20);
-            mailbox
-                .world
-                .apply(vip_owner(epoch % 2, epoch.into(), "elected"));
+        mailbox.change(&[SERVER], 60);
+        let wants = EventFilter::From(Warning);
+        let notifies = vec![NotifyChannel { wants, ..channel }];
+        assert!(mailbox.world.apply(configure(with(notifies))));
+        mailbox
+    };
+    assert_eq!(replaced_by(mail("renamed")).change(&[], 60).len(), 1);
+
+    let mut new = mail("b");
+    if let Destination::Mail { to, .. } = &mut new.to {
+        to[0] = "other@example.org".into();
+    }
+    assert_eq!(replaced_by(new.clone()).change(&[], 60), NOTHING);
+
+    let mut informed = replaced_by(new);
+    informed.world.note("dns");
+    assert_eq!(informed.read(0, 60), ["other, still warning b/s"]);
+    assert_eq!(informed.change(&[], 60), ["ended b/s"]);
+}
+
+#[test]
+fn each_drill_has_its_message_although_the_next_follows_at_once() {
+    for failovers in [[0, 0], [0, 1], [1, 0], [1, 1]] {
+        // The longest drills end just as the wait for their first event does.
+        for seconds in [1, 60, 298] {
+            let mut mailbox = Mailbox::new(mail("a"));
+            let mut messages = Vec::new();
+            for (number, failovers) in (1..).zip(failovers) {
+                let world = &mut mailbox.world;
+                let owner = lock_owner(&format!("{number}"), "node-0");
+                assert!(world.apply(Command::Lock {
+                    owner: owner.clone(),
+                    purpose: "a drill".to_owned(),
+                    expires: Timestamp((world.now + 400) * 1000),
+                }));
+                let step = "a step".to_owned();
+                world.apply(Command::Record(TypedEvent::Drill { step }));
+                if failovers > 0 {
+                    world.apply(vip_owner(number % 2, number.into(), "elected"));
+                }
+                messages.extend(mailbox.read(0, seconds));
+                mailbox.world.apply(Command::Unlock { owner });
+                messages.extend(mailbox.read(0, 1));
+            }
+            messages.extend(mailbox.read(0, 60));
+            assert_eq!(
+                messages.join(", "),
+                "drill, drill",
+                "{failovers:?}, {seconds} s"
+            );
         }
-        mailbox.faults = vec![fault];
-        let alarm = mailbox.read(0, 1).remove(0);
-        assert_eq!(alarm.contains("flapping, no outage"), is_served, "{alarm}");
     }
 }
 
