@@ -36,6 +36,10 @@ pub enum Planted {
     AlertAwaitsChecks,
     /// One failed server causes a critical alert, although the others serve.
     PagesForOneServer,
+    /// The rate limit holds the first mail about a problem.
+    HoldsNewProblem,
+    /// No mail reports the end of a problem.
+    NeverResolves,
     /// The history dates an outage from its first timeout instead of its first failed connect.
     HistoryStartsLate,
     /// A new agent does not know which listeners its previous run saw.

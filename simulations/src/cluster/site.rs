@@ -3,7 +3,7 @@
 //! ```text
 //!   calendar --> machines <-- proxy <-- devices
 //!                    \          |         /
-//!                     +-----> judge <----+---- monitor: status, alerts and outage history
+//!                     +-----> judge <----+---- monitor: status, alerts, mail and outage history
 //! ```
 //!
 //! The nodes have the product's settings. All times are milliseconds of world time.
@@ -21,10 +21,14 @@ mod hangs;
 mod history;
 mod host;
 mod judge;
+mod lasting_faults;
 mod machines;
+mod mailbox;
+mod mailer;
 mod monitor;
 mod patch_night;
 mod pauses;
+mod problems;
 mod proxy;
 mod rebalancing;
 mod services;
@@ -68,6 +72,8 @@ pub struct Model {
     truth: truth::Truth,
     history: history::History,
     markers: [monitor::Markers; 4],
+    mailers: [mailer::Memory; 4],
+    mailbox: mailbox::Mailbox,
     affinity: affinity::Affinity,
     /// The known faults and exceptions that this run has met.
     excuses: BTreeSet<excuses::Excuse>,
@@ -154,6 +160,7 @@ pub async fn run(universe: &Arc<Universe>, setup: Arc<Setup>) {
     while site.with(|m| m.machines.iter().any(machines::Machine::is_cold)) {
         world_ms(1000).await;
     }
+    mailbox::await_agreement(&site).await;
     history::check(&site);
     rebalancing::run(&site).await;
     site.count(site.report().runs, 1);

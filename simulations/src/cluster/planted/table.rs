@@ -189,6 +189,18 @@ pub const ALL: &[Bug] = &[
         &["truth"],
     ),
     bug(
+        "holds-new-problem",
+        Planted::HoldsNewProblem,
+        Theme::Site,
+        &["mail"],
+    ),
+    bug(
+        "never-resolves",
+        Planted::NeverResolves,
+        Theme::Site,
+        &["mail"],
+    ),
+    bug(
         "history-starts-late",
         Planted::HistoryStartsLate,
         Theme::Site,

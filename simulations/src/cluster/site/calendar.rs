@@ -2,7 +2,7 @@
 
 use super::cuts::LONGEST_FREEZE;
 use super::machines::{MISTYPED_PORT, QUICKEST_RESTART, Trouble};
-use super::{Site, coincidences};
+use super::{Site, coincidences, lasting_faults};
 use crate::cluster::operator::within_patience;
 use crate::cluster::planted::Planted;
 use crate::cluster::scheduler::{self, WORLD, world_ms};
@@ -86,6 +86,9 @@ events! {
     SlowDisks "election on slow disks",
     UnseenHang "hang that passes its checks",
     UnseenHangOfAll "hang of every application that passes its checks",
+    LastingFault "lasting fault",
+    Relapse "relapse during a warm-up",
+    FaultAfterReboots "fault after six reboots",
     RestartWithAgent "restart of an application and its agent",
     RebootBesideSurvivor "reboot beside a survivor",
     FailureDuringWarmUp "failure during a warm-up",
@@ -108,6 +111,8 @@ pub(super) const FIRST_NIGHT: usize = SiteEvent::PatchNight as usize;
 pub(super) const FIRST_PAUSE: usize = SiteEvent::SwitchPause as usize;
 /// The events from this index on are hangs that no check sees.
 pub(super) const FIRST_HANG: usize = SiteEvent::UnseenHang as usize;
+/// The events from this index on last for more than a minute.
+pub(super) const FIRST_LASTING: usize = SiteEvent::LastingFault as usize;
 /// The events from this index on are coincidences, which only their recorded seeds play.
 pub(super) const FIRST_COINCIDENCE: usize = SiteEvent::RestartWithAgent as usize;
 
@@ -273,6 +278,9 @@ async fn happen(site: &Site, event: SiteEvent) {
                 site.violate("liveness: the cluster accepts no change of a check".to_owned());
             }
         }
+        SiteEvent::LastingFault => lasting_faults::fail(site, node).await,
+        SiteEvent::Relapse => lasting_faults::relapse(site, node).await,
+        SiteEvent::FaultAfterReboots => lasting_faults::fail_after_reboots(site, node).await,
         SiteEvent::RestartWithAgent => coincidences::restart_with_agent(site, node).await,
         SiteEvent::RebootBesideSurvivor => coincidences::reboot_beside_survivor(site).await,
         SiteEvent::FailureDuringWarmUp => coincidences::fail_during_warm_up(site, node).await,

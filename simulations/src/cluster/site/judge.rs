@@ -104,6 +104,7 @@ pub(super) async fn watch(site: Site) {
         affinity::check_splits(&site);
         services::observe(&site);
         truth::check_alerts(&site);
+        super::mailbox::check_faults(&site);
         world_ms(TICK).await;
     }
 }

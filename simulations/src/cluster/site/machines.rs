@@ -126,6 +126,10 @@ impl Machine {
         self.present().any(|e| e.trouble == trouble)
     }
 
+    pub fn has_server_trouble(&self) -> bool {
+        self.present().any(|e| e.trouble.affects_server())
+    }
+
     fn present(&self) -> impl Iterator<Item = &Episode> {
         self.episodes.iter().filter(|e| e.ended_at.is_none())
     }

@@ -1,6 +1,7 @@
 //! Derives each node's status and critical alerts with the product's rules, as the API does.
 
-use super::{Site, history, tamper, truth};
+use super::mailer::Mailer;
+use super::{Site, history, mailbox, tamper, truth};
 use crate::cluster::agent;
 use crate::cluster::machine::Running;
 use crate::cluster::scheduler::{self, world_ms};
@@ -34,10 +35,19 @@ pub(super) async fn watch(site: Site, node: usize) {
             super::rebalancing::spawn_rebalancer(site.clone(), node, running.clone());
             let site = site.clone();
             let process = async move {
-                tokio::join!(
-                    observe(&site, node, &running),
-                    history::record(&site, node, &running)
-                )
+                let mailer = Mailer {
+                    site: &site,
+                    node,
+                    running: &running,
+                };
+                let watch = async {
+                    tokio::join!(observe(&mailer), history::record(&site, node, &running))
+                };
+                tokio::select! {
+                    biased;
+                    () = mailer.run(), if site.setup.has_mail() => {}
+                    _ = watch => {}
+                }
             };
             scheduler::spawn_on(node, process).await.ok();
         }
@@ -45,7 +55,12 @@ pub(super) async fn watch(site: Site, node: usize) {
     }
 }
 
-async fn observe(site: &Site, node: usize, running: &Running) {
+async fn observe(mailer: &Mailer<'_>) {
+    let Mailer {
+        site,
+        node,
+        running,
+    } = *mailer;
     let mut tracker = Tracker::new(
         &format!("node-{node}"),
         site.universe.failover_timeout,
@@ -82,7 +97,9 @@ async fn observe(site: &Site, node: usize, running: &Running) {
             truth::on_status(site, node, found);
             super::hangs::check_marks(site, &consensus.facts(), found);
         }
+        mailbox::on_status(mailer, found.as_deref().filter(|_| !is_follower));
         let mut found = found.unwrap_or_default();
+        found.retain(|c| !site.setup.has_mail() || mailbox::is_judged(c.kind));
         let status = Vec::from_iter(found.iter().map(|c| c.text.as_str())).join("; ");
         if status != traced {
             trace::note(&format!("conditions of node-{node}: [{status}]"));
@@ -100,6 +117,7 @@ async fn observe(site: &Site, node: usize, running: &Running) {
                 outages: tracker.raised(),
             }
         });
+        mailer.follow(&tracker, &changes);
         for change in &changes {
             show_to_judge(site, node, change, &found);
         }
@@ -155,7 +173,10 @@ fn follows(c: &Controller, now: Instant) -> bool {
 }
 
 /// `None` on a follower that serves no clients.
-fn conditions(c: &Controller, (now, wall): (Instant, Timestamp)) -> Option<Vec<Condition>> {
+pub(super) fn conditions(
+    c: &Controller,
+    (now, wall): (Instant, Timestamp),
+) -> Option<Vec<Condition>> {
     let has_quorum = !c.has_lost_quorum(now);
     if follows(c, now) && c.serving_without_quorum().is_none() {
         return None;
@@ -175,6 +196,7 @@ fn conditions(c: &Controller, (now, wall): (Instant, Timestamp)) -> Option<Vec<C
         confirmation: Confirmation::Confirmed,
         probe: &c.vip_verdict(),
         links: &c.link_losses(),
+        unanswered_spares: &c.unanswered_spares(),
         unreachable: &c.unreachable(),
         reports: &c
             .reachable_reports()

@@ -1,8 +1,8 @@
 //! Draws a site from the seed: its profile, timing, quorum policy and events.
 
 use super::calendar::{
-    EVENTS, FIRST_ABSENCE, FIRST_COINCIDENCE, FIRST_HANG, FIRST_NIGHT, FIRST_OF_SOFTWARE,
-    FIRST_PAUSE, SiteEvent,
+    EVENTS, FIRST_ABSENCE, FIRST_COINCIDENCE, FIRST_HANG, FIRST_LASTING, FIRST_NIGHT,
+    FIRST_OF_SOFTWARE, FIRST_PAUSE, SiteEvent,
 };
 use crate::cluster::Run;
 use ha_core::base::hash::mix;
@@ -22,6 +22,9 @@ const NIGHTS_FROM: u64 = 100_000_000;
 const PAUSES: std::ops::Range<u64> = 199_000_000..200_000_000;
 /// These seeds play hangs, and so does every 16th seed after them.
 const HANGS: std::ops::Range<u64> = 299_000_000..300_000_000;
+/// These seeds play lasting faults, and so does every eighth seed after them. No lower seed has a mail
+/// channel, because its log entries would change the runs in seeds.txt.
+const LASTING: std::ops::Range<u64> = 399_000_000..400_000_000;
 /// The profiles with `avoid_hung` whose first backend spreads its devices over all servers.
 const BALANCING: [&str; 5] = [
     "paragon",
@@ -76,7 +79,8 @@ impl Setup {
         let absences = &EVENTS[FIRST_ABSENCE..FIRST_NIGHT];
         let nights = &EVENTS[FIRST_NIGHT..FIRST_PAUSE];
         let pauses = &EVENTS[FIRST_PAUSE..FIRST_HANG];
-        let hangs = &EVENTS[FIRST_HANG..FIRST_COINCIDENCE];
+        let hangs = &EVENTS[FIRST_HANG..FIRST_LASTING];
+        let lasting = &EVENTS[FIRST_LASTING..FIRST_COINCIDENCE];
         // With this question, the seeds in seeds.txt draw the routine events for which they are there.
         let (event, other) = if choose(seed, 61, &[true, false, false]) {
             (
@@ -97,6 +101,11 @@ impl Setup {
             super::tamper::scenario(run.planted).or(coincidence.map(|event| ("paragon", event)));
         let (profile, event, second_event) = match scenario {
             Some((profile, event)) => (profile, event, None),
+            None if LASTING.contains(&seed) || (seed >= LASTING.end && seed % 8 == 3) => {
+                let event = choose(seed, 7, lasting);
+                let second_event = second_event.filter(|other| event.may_overlap(*other));
+                (choose(seed, 4, &PROFILES), event, second_event)
+            }
             None if HANGS.contains(&seed) || (seed >= HANGS.end && seed % 16 == 2) => {
                 (choose(seed, 4, &BALANCING), choose(seed, 7, hangs), None)
             }
@@ -112,11 +121,14 @@ impl Setup {
             None => (choose(seed, 4, &PROFILES), event, second_event),
         };
         let (timing, policy) = (timing_of(seed), choose(seed, 5, &["stop", "serve"]));
-        let text = profile_text(profile, run.nodes).replacen(
+        let mut text = profile_text(profile, run.nodes).replacen(
             "timing = \"lan\"",
             &format!("on_quorum_loss = {policy:?}\ntiming = {:?}", timing.word()),
             1,
         );
+        if seed >= LASTING.start || lasting.contains(&event) {
+            text += super::mailer::CHANNEL;
+        }
         let text = super::tamper::profile(run.planted, text);
         let file = ha_config::parse_cluster(profile, &text).expect("a profile is valid");
         assert_eq!(file.config.on_quorum_loss.word(), policy);
@@ -130,6 +142,10 @@ impl Setup {
             event,
             second_event,
         }
+    }
+
+    pub(super) fn has_mail(&self) -> bool {
+        !self.config.notifies.is_empty()
     }
 
     pub(super) fn has_survivors(&self) -> bool {

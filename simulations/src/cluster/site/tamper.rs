@@ -9,6 +9,7 @@ use ha_core::base::time::Instant;
 use ha_core::control::conditions::{Condition, ConditionKind};
 use ha_core::control::controller::{CheckPurpose, Event};
 use ha_core::control::lease::{Lease, LeaseRefusal};
+use ha_core::control::notify::{DeliveryAttempt, News};
 use ha_core::model::Severity;
 use ha_core::routing::replies::Outcome;
 use ha_core::routing::view::{Routes, View};
@@ -55,6 +56,8 @@ pub(super) const fn scenario(planted: Planted) -> Option<(&'static str, SiteEven
             ("custom", SiteEvent::HangOfAll)
         }
         Planted::PagesForOneServer => ("custom", SiteEvent::Hang),
+        Planted::HoldsNewProblem => ("custom", SiteEvent::FaultAfterReboots),
+        Planted::NeverResolves => ("custom", SiteEvent::LastingFault),
         _ => return None,
     })
 }
@@ -64,6 +67,8 @@ pub(super) fn profile(planted: Planted, text: String) -> String {
         Planted::DownCutsJobs | Planted::WarmUpCutsJobs | Planted::MoveCutsJobs => {
             text.replace("\n[[backend]]\n", "\n[[backend]]\non_down = \"purge\"\n")
         }
+        // Only the default limit passes a new problem. The channel is the last table.
+        Planted::HoldsNewProblem => text + "rate_limit = \"9/1h\"\n",
         _ => text,
     }
 }
@@ -144,6 +149,16 @@ pub(super) fn conditions(planted: Planted, found: &mut Vec<Condition>) {
 pub(super) fn conditions_for_alerts(planted: Planted, found: &mut Vec<Condition>) {
     if planted == Planted::AlertAwaitsChecks {
         found.retain(|c| c.began.is_none());
+    }
+}
+
+pub(super) fn mail(planted: Planted, attempt: &mut DeliveryAttempt) {
+    if planted == Planted::NeverResolves
+        && let Some(briefing) = &mut attempt.briefing
+    {
+        briefing
+            .news
+            .retain(|news| !matches!(news, News::Ended { .. }));
     }
 }
 

@@ -29,7 +29,11 @@ pub(super) struct Truth {
 
 /// Judges the status of a leader, or of a node without quorum.
 pub(super) fn on_status(site: &Site, node: usize, conditions: &[Condition]) {
-    let worst = conditions.iter().map(|c| c.severity).max();
+    // A warning about past moves explains no present failure.
+    let present = conditions
+        .iter()
+        .filter(|c| c.kind != ConditionKind::VipFlapping);
+    let worst = present.map(|c| c.severity).max();
     let mut tolerated = WRONG_STATUSES_MAX;
     // A new leader must first find the silent nodes.
     if site.is_recent(site.with(|m| m.judge.quorum_lost_at)) {
