@@ -117,7 +117,11 @@ fn assert_reports(cluster: &Cluster, node: u8, survivor: u8) {
 /// Only the agents of the `lost` nodes fail, so that their servers remain a choice.
 fn lose_quorum_and_regain_it(nodes: u8, lost: &[u8]) {
     let (mut cluster, receivers) = start(nodes);
-    let status = wait_for_text("a survivor serves", || cli(&cluster, 1, "status"));
+    // JSON has the tolerance of the VIP alone. In the text, the two servers limit it to 1.
+    wait_for_text("a survivor serves", || {
+        cli(&cluster, 1, "status --output json")
+    });
+    let status = wait_for_text("1: any one node can fail", || cli(&cluster, 1, "status"));
     assert!(!status.contains("no redundancy"), "{status}");
     let replicated = devices(&cluster, 20);
     assert_eq!(many::count(&replicated).len(), 2);
