@@ -76,15 +76,26 @@ impl Failovers {
         }
     }
 
-    /// The recorder's count includes the sessions of former owners, which outlast this node's release.
-    fn omit_passed_sessions(&self, seen: &mut Observation) {
+    /// The sessions that this node passes on to former owners other than `except`.
+    fn passed_sessions(&self, except: Option<NodeId>) -> u32 {
+        let passed = self.cx.consensus.carry_over().next_owner.passed();
+        let counted = passed
+            .values()
+            .filter(|c| Some(c.node) != except && c.session.is_some_and(|s| s.uses_slot));
+        counted.count() as u32
+    }
+
+    /// Records the passed sessions of a release, and returns the release without them. Peers must
+    /// get the whole count, because a leader up to 0.6.0 always subtracts its own estimate.
+    fn split_off_passed_sessions(&self, mut seen: Observation) -> Observation {
         if let ObservationKind::Releasing { sessions, .. } = &mut seen.kind {
-            let passed = self.cx.consensus.carry_over().next_owner.passed();
-            let counted = passed
-                .values()
-                .filter(|c| c.session.is_some_and(|s| s.uses_slot));
-            *sessions = sessions.saturating_sub(counted.count() as u32);
+            let passed = self.passed_sessions(None);
+            *sessions = sessions.saturating_sub(passed);
+            let kind = ObservationKind::PassedOn(passed);
+            self.observations
+                .record(self.cx.env.clock.now(), Observation { kind, ..seen });
         }
+        seen
     }
 
     fn follow_takeovers(&self, seen: Observation) {
@@ -119,7 +130,7 @@ impl Failovers {
         let split_brains = lock(&self.takeovers).judge(|at| self.history.verdict(at));
         for text in split_brains {
             tracing::warn!("{text}");
-            self.cx.consensus.note_survivor_event(text);
+            self.cx.consensus.note_split_brain(text);
         }
         let (cx, now) = (&self.cx, self.cx.env.clock.now());
         let has_quorum = cx.driver.ask(move |c| c.has_lost_quorum(now)).await == Some(false);
@@ -210,6 +221,7 @@ impl Failovers {
             accounts: &accounts,
             lease: settings.lease,
             lease_every: settings.lease_answered_every,
+            passed_on: self.passed_sessions(from),
         };
         let held = change.held_at(now);
         let has_reported = |node: &NodeId| {
@@ -391,10 +403,9 @@ pub(crate) async fn record_failovers(service: Arc<Failovers>) {
     };
     let (cx, observations) = (&service.cx, &service.observations);
     let noting = async {
-        while let Some(mut observation) = observed.recv().await {
-            service.omit_passed_sessions(&mut observation);
+        while let Some(observation) = observed.recv().await {
             service.history.on_seen(observation);
-            service.follow_takeovers(observation);
+            service.follow_takeovers(service.split_off_passed_sessions(observation));
             if observations.record(cx.env.clock.now(), observation) {
                 let prober = Box::pin(probe_vip(service.clone()));
                 cx.env.tasks.spawn("lookout", prober);

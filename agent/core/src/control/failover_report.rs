@@ -14,7 +14,7 @@ mod survivor;
 
 pub use owner::{OwnerChange, concerns_takeover};
 pub use servers::{ServerLoss, missed_since, moved};
-pub use survivor::Takeovers;
+pub use survivor::{ClaimVerdict, Takeovers};
 
 use crate::base::id::NodeId;
 use crate::base::time::{Instant, Timestamp};

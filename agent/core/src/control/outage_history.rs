@@ -12,14 +12,13 @@ mod periods;
 mod planned;
 mod sample;
 
-pub use claims::ClaimVerdict;
 pub use clock::HistoryClock;
 pub use periods::{Period, periods};
 pub use sample::{Sample, Tenure};
 
 use crate::base::time::{Instant, Timestamp};
-use crate::control::failover_report::ClockReading;
 use crate::control::failover_report::recorder::{Observation, ObservationKind};
+use crate::control::failover_report::{ClaimVerdict, ClockReading};
 use crate::control::revert_guard::SegmentProbe;
 use crate::routing::view::Routes;
 use crate::state::outage_history::{
@@ -92,8 +91,15 @@ impl Observer {
                 }
             }
             (ObservationKind::VipCheckPassed, _) => self.is_application_failing = false,
-            (ObservationKind::Survived { after, is_measured }, _) => {
-                self.claims.on_takeover(seen.at);
+            (
+                ObservationKind::Survived {
+                    after,
+                    is_measured,
+                    follows_survivor,
+                },
+                _,
+            ) => {
+                self.claims.on_takeover(seen.at, follows_survivor);
                 let measured = after.filter(|_| is_measured);
                 self.last_beacon_at = measured.map(|(_, ago)| seen.at.saturating_sub(ago));
             }

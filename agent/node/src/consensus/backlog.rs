@@ -22,6 +22,7 @@ use ha_core::control::carry_over;
 use ha_core::control::controller::RaftStatus;
 use ha_core::state::command::{Command, StampedCommand};
 use ha_core::state::events::EventKind;
+use ha_core::state::events::filter::{SPLIT_BRAIN, first_version};
 use ha_core::state::failover_report::SurvivorTakeover;
 use ha_core::state::stick::{LocalBindings, StickEntry, StickKey, StickTable};
 use std::collections::VecDeque;
@@ -141,9 +142,16 @@ impl<R: Runtime> Consensus<R> {
     }
 
     /// Queues an event for the leader, which records the same text only once.
-    pub fn note_survivor_event(&self, text: String) {
-        let kind = EVENT_KIND.to_owned();
+    fn note_event(&self, kind: &str, text: String) {
+        let kind = kind.to_owned();
         self.backlog.add_episode(Command::Note { kind, text });
+    }
+
+    /// Queues the event that this node was one of two VIP owners.
+    pub fn note_split_brain(&self, text: String) {
+        // An older leader refuses the kind, which would block the events behind it.
+        let is_known = self.facts().active_version >= first_version(SPLIT_BRAIN);
+        self.note_event(if is_known { SPLIT_BRAIN } else { EVENT_KIND }, text);
     }
 
     /// Handles [`Call::Merge`].
@@ -159,7 +167,7 @@ impl<R: Runtime> Consensus<R> {
                     .update(|data| data.bindings.merge(&batch, max, now));
             }
             Command::Note { kind, text }
-                if kind == EVENT_KIND || kind == carry_over::EVENT_KIND =>
+                if [EVENT_KIND, SPLIT_BRAIN, carry_over::EVENT_KIND].contains(&kind.as_str()) =>
             {
                 self.backlog.add_episode(Command::Note { kind, text })
             }
@@ -210,7 +218,7 @@ impl<R: Runtime> Consensus<R> {
                 span(millis(clock.now().saturating_since(began))),
                 facts.config_version
             );
-            self.note_survivor_event(text);
+            self.note_event(EVENT_KIND, text);
         }
     }
 

@@ -2,6 +2,8 @@
 
 use super::*;
 use ha_core::control::survivor::{BeaconKind, SegmentRole, VipBeacon};
+use ha_core::model::Severity;
+use ha_core::state::events::filter::classify;
 use std::net::{IpAddr, Ipv4Addr};
 
 const SERVERS: [IpAddr; 2] = [
@@ -14,10 +16,15 @@ async fn start(nodes: u8) -> TestCluster {
     let site = SITE.replace(r#"voter_timeout = "10s""#, r#"on_quorum_loss = "serve""#);
     let cluster = TestCluster::start(nodes, &site).await;
     after(60).await;
+    hear_first_node(&cluster, nodes, SegmentRole::Owner);
+    cluster
+}
+
+fn hear_first_node(cluster: &TestCluster, listener: u8, role: SegmentRole) {
     let owner = cluster.consensus(1);
     let beacon = VipBeacon {
         node: owner.me(),
-        kind: BeaconKind::Role(SegmentRole::Owner),
+        kind: BeaconKind::Role(role),
         generation: owner.facts().generation(),
         log: owner.raft_status().last_log,
         is_confirmed: true,
@@ -27,9 +34,8 @@ async fn start(nodes: u8) -> TestCluster {
     };
     let on_segment = Some(PausedClock.now());
     cluster
-        .driver(nodes)
+        .driver(listener)
         .send(Event::Beacon { beacon, on_segment });
-    cluster
 }
 
 async fn cut_off(cluster: &TestCluster, node: u8) {
@@ -76,6 +82,9 @@ async fn a_cut_off_standby_causes_an_event_but_no_outage_or_failover() {
         matches!(&events[..], [text] if text.contains("node-1 and node-3")),
         "{events:?}"
     );
+    let facts = cluster.consensus(2).facts();
+    let event = facts.events.kept().find(|e| e.what.kind() == "split-brain");
+    assert_eq!(classify(&event.unwrap().what).1, Severity::Warning);
 }
 
 #[tokio::test(start_paused = true)]
@@ -137,4 +146,22 @@ async fn a_sole_voter_cannot_refute_the_outage() {
         "quorum-lost"
     );
     assert_eq!(split_brains(&cluster).await.len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn another_survivor_cannot_refute_the_outage() {
+    let cluster = start(3).await;
+    cluster.isolate(3);
+    // Only the beacon tells a survivor from an owner with quorum. Their spans are the same.
+    sleep(Duration::from_millis(20)).await;
+    hear_first_node(&cluster, 3, SegmentRole::Survivor);
+    cut_off(&cluster, 3).await;
+    reconnect(&cluster, 3).await;
+    after(40).await;
+    let periods = outages(&cluster, 2).await.services.remove(0).periods;
+    assert!(
+        periods.iter().any(|p| p.cause == "quorum-lost"),
+        "{periods:?}"
+    );
+    assert_eq!(moves(&cluster, 2).await[0].1, "took over without quorum");
 }

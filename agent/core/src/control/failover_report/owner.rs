@@ -40,6 +40,8 @@ pub struct OwnerChange<'a> {
     pub accounts: &'a [NodeObservations],
     pub lease: Duration,
     pub lease_every: Duration,
+    /// This node's estimate of [`ObservationKind::PassedOn`], which agents up to 0.6.0 do not send.
+    pub passed_on: u32,
 }
 
 /// An observation and its observer.
@@ -305,6 +307,7 @@ impl OwnerChange<'_> {
             ObservationKind::CheckFailed(_)
             | ObservationKind::Survived { .. }
             | ObservationKind::MetOwner(_)
+            | ObservationKind::PassedOn(_)
             | ObservationKind::LastSessions(..) => return None,
         })
     }

@@ -128,6 +128,9 @@ impl Recorder {
             Event::Beacon { beacon, .. } => {
                 if beacon.kind == BeaconKind::Role(SegmentRole::Owner) {
                     self.beacon_from = Some(beacon.node);
+                    self.last_owner.follows_survivor = false;
+                } else if beacon.kind == BeaconKind::Role(SegmentRole::Survivor) {
+                    self.last_owner.follows_survivor = true;
                 }
                 if let BeaconKind::Role(SegmentRole::Owner | SegmentRole::Survivor) = beacon.kind
                     && self.last_owner.on_owner(now, beacon.node)
@@ -246,6 +249,7 @@ impl Recorder {
         let beacon_from = self.beacon_from.take();
         if is_survivor || controller.holding().is_some() {
             self.last_owner.on_owner(now, controller.me());
+            self.last_owner.follows_survivor &= is_survivor;
         } else if was_survivor {
             if let Some(owner) = beacon_from {
                 self.note(now, ObservationKind::MetOwner(owner));

@@ -9,7 +9,6 @@ use crate::base::id::{Epoch, NodeId};
 use crate::base::time::{Instant, Timestamp};
 use crate::base::units::{millis, span};
 use crate::control::failover_report::recorder::{Observation, ObservationKind};
-use crate::control::outage_history::ClaimVerdict;
 use crate::control::survivor::SegmentTiming;
 use crate::state::Facts;
 use crate::state::failover_report::{
@@ -25,6 +24,15 @@ const RECONNECTED_AFTER: Duration = Duration::from_millis(2500);
 /// How long a node with quorum waits for the verdict and the next owner's report. No report
 /// follows a split brain in which the recorded owner kept the VIP.
 const NEXT_REPORT_WITHIN: Duration = Duration::from_secs(30);
+
+/// Whether a takeover ended an outage, as the outage history judges it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClaimVerdict {
+    Open,
+    Confirmed,
+    /// Another node served during the whole silence before the takeover.
+    Refuted,
+}
 
 #[derive(Debug)]
 pub struct Takeovers {
@@ -80,7 +88,9 @@ impl Takeovers {
         sessions_of: impl Fn(NodeId) -> Option<u32>,
     ) {
         let (after, is_measured) = match seen.kind {
-            ObservationKind::Survived { after, is_measured } => (after, is_measured),
+            ObservationKind::Survived {
+                after, is_measured, ..
+            } => (after, is_measured),
             ObservationKind::Held(epoch) => return self.end_service(Service::Elected(epoch)),
             ObservationKind::Releasing { sessions, .. } => {
                 self.released_sessions = Some(sessions);

@@ -6,6 +6,7 @@
 
 use super::{Sample, Tenure};
 use crate::base::time::{Instant, Timestamp};
+use crate::control::failover_report::ClaimVerdict;
 use crate::state::outage_history::{Evidence, Service, ServiceState, Span, Timeline};
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -18,20 +19,14 @@ const SILENCE_MIN: Duration = Duration::from_secs(2);
 /// Each node reports with its first sample of a new owner.
 const REPORTED_WITHIN: Duration = Duration::from_secs(2);
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ClaimVerdict {
-    Open,
-    Confirmed,
-    /// Another node served during the whole silence before the takeover.
-    Refuted,
-}
-
 /// This node's takeovers as a survivor, oldest first.
 #[derive(Default)]
 pub(super) struct Claims {
     all: VecDeque<Claim>,
     /// A takeover since the last sample.
     survived_at: Option<Instant>,
+    /// That takeover was from another survivor.
+    follows_survivor: bool,
     /// Since when this node has known an owner with quorum.
     owner_known_since: Option<Instant>,
 }
@@ -45,8 +40,9 @@ struct Claim {
 }
 
 impl Claims {
-    pub const fn on_takeover(&mut self, at: Instant) {
+    pub const fn on_takeover(&mut self, at: Instant, follows_survivor: bool) {
         self.survived_at = Some(at);
+        self.follows_survivor = follows_survivor;
     }
 
     pub fn verdict(&self, at: Instant) -> ClaimVerdict {
@@ -63,7 +59,15 @@ impl Claims {
     ) -> bool {
         let now = sample.now;
         if let Some(at) = self.survived_at.take() {
-            self.all.push_back(Claim::new(sample, at, last_beacon_at));
+            // A sole voter grants its own lease and a survivor has none, so either may as well be
+            // the node that is cut off. Their spans look like those of an owner with quorum.
+            let verdict = if sample.has_several_voters && !self.follows_survivor {
+                ClaimVerdict::Open
+            } else {
+                ClaimVerdict::Confirmed
+            };
+            self.all
+                .push_back(Claim::new(sample, at, last_beacon_at, verdict));
         }
         if self.all.len() > CLAIMS_MAX {
             self.all.pop_front();
@@ -105,16 +109,15 @@ impl Claims {
 }
 
 impl Claim {
-    fn new(sample: &Sample, at: Instant, last_beacon_at: Option<Instant>) -> Claim {
+    fn new(
+        sample: &Sample,
+        at: Instant,
+        last_beacon_at: Option<Instant>,
+        verdict: ClaimVerdict,
+    ) -> Claim {
         let silent_from = last_beacon_at
             .unwrap_or(at)
             .min(at.saturating_sub(SILENCE_MIN));
-        // A sole voter grants its own lease, so it may as well be the node that is cut off.
-        let verdict = if sample.has_several_voters {
-            ClaimVerdict::Open
-        } else {
-            ClaimVerdict::Confirmed
-        };
         Claim {
             at,
             silence: sample.now.wall_at(silent_from)..sample.now.wall_at(at),

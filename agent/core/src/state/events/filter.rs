@@ -4,6 +4,9 @@ use super::{EventKind, TrustChange};
 use crate::base::version::RecordVersion;
 use crate::model::{Destination, EventFilter, NotifyChannel, Severity};
 
+/// The kind of the event that reports two simultaneous VIP owners.
+pub const SPLIT_BRAIN: &str = "split-brain";
+
 /// The names that a channel's `events` accepts, with descriptions. Event kinds are accepted too.
 pub const EVENT_NAMES: &[(&str, &str)] = &[
     ("audit", "all audit log events"),
@@ -119,6 +122,7 @@ pub const EVENT_NAMES: &[(&str, &str)] = &[
     ("packet-loss-ended", "that problem has ended"),
     ("vip-flapping", "the virtual IPs keep moving"),
     ("vip-steady", "that problem has ended"),
+    (SPLIT_BRAIN, "two nodes owned the virtual IPs at once"),
 ];
 
 /// The first record version whose agents match anything with this event name.
@@ -159,7 +163,7 @@ pub fn classify(what: &EventKind) -> (&str, Severity) {
         | EventKind::MemberDescribed { .. } => ("", Info),
         EventKind::Note { .. } | EventKind::Typed(_) => match what.kind() {
             "claim" => ("", Critical),
-            "active-server" => ("", Warning),
+            "active-server" | SPLIT_BRAIN => ("", Warning),
             "action-failed" | "certificate" | "dns" | "mesh" | "notify-dropped" | "same"
             | "stall" => ("", Warning),
             _ => ("", Notice),

@@ -6,7 +6,7 @@
 use super::{CLOCK_ERROR, NodeObservation, OwnerChange};
 use crate::base::time::Instant;
 use crate::control::failover_report::recorder::ObservationKind::{
-    Frozen, Held, LastSessions, Released, Releasing,
+    Frozen, Held, LastSessions, PassedOn, Released, Releasing,
 };
 
 impl OwnerChange<'_> {
@@ -19,7 +19,9 @@ impl OwnerChange<'_> {
         let seen = &seen[acquired.unwrap_or(0)..];
         let (during, after) = seen.split_at(seen.partition_point(|s| s.at <= held + CLOCK_ERROR));
         let own_count = |s: &NodeObservation| match s.sight {
-            Releasing { sessions, .. } if s.by == from => Some(sessions),
+            Releasing { sessions, .. } if s.by == from => {
+                Some(sessions.saturating_sub(self.passed_on_at(seen, s)))
+            }
             _ => None,
         };
         if let Some(count) = during.iter().rev().find_map(own_count) {
@@ -42,5 +44,14 @@ impl OwnerChange<'_> {
         // An agent that restarts at once reports no sessions before its silence is noticed.
         let at_loss = counts.filter(|(at, _)| *at + self.lease >= lost_at);
         at_loss.map(|(_, count)| count).max()
+    }
+
+    fn passed_on_at(&self, seen: &[NodeObservation], release: &NodeObservation) -> u32 {
+        // The two observations may arrive in separate messages, which shifts their times.
+        let counts = seen.iter().filter_map(|s| match s.sight {
+            PassedOn(count) if s.by == release.by => Some((s.at.0.abs_diff(release.at.0), count)),
+            _ => None,
+        });
+        counts.min().map_or(self.passed_on, |(_, count)| count)
     }
 }

@@ -12,6 +12,8 @@ pub(super) struct LastOwner {
     has_gap: bool,
     /// This node was the survivor, and has heard no successor yet.
     awaits_successor: bool,
+    /// This node has heard another survivor, and knows of no owner with a lease since then.
+    pub(super) follows_survivor: bool,
 }
 
 impl LastOwner {
@@ -20,6 +22,7 @@ impl LastOwner {
     pub(super) fn on_owner(&mut self, now: Instant, node: NodeId) -> bool {
         let before = std::mem::take(self);
         self.seen = Some((node, now));
+        self.follows_survivor = before.follows_survivor;
         before.awaits_successor && !before.has_gap
     }
 
@@ -36,6 +39,7 @@ impl LastOwner {
         ObservationKind::Survived {
             after: self.seen.map(|(node, at)| (node, now.saturating_since(at))),
             is_measured: !self.has_gap,
+            follows_survivor: self.follows_survivor,
         }
     }
 }

@@ -37,6 +37,8 @@ pub enum ObservationKind {
         after: Option<(NodeId, Duration)>,
         /// It would have heard any other owner since then.
         is_measured: bool,
+        /// The last other owner that it heard had no quorum either.
+        follows_survivor: bool,
     },
     /// This survivor yielded to a node that already owned the VIP with a quorum.
     MetOwner(NodeId),
@@ -54,6 +56,8 @@ pub enum ObservationKind {
         /// The target of the handover.
         to: Option<NodeId>,
     },
+    /// How many sessions of the simultaneous `Releasing` belong to former owners, and outlast it.
+    PassedOn(u32),
     /// This node stopped answering for the VIP.
     Gone,
     /// The VIP's last answer to this node before an outage.
@@ -113,6 +117,7 @@ impl ObservationKind {
             ObservationKind::VipCheckPassed => ("application-passed", None, 0),
             ObservationKind::Frozen => ("frozen", None, 0),
             ObservationKind::Isolated => ("isolated", None, 0),
+            ObservationKind::PassedOn(count) => ("passed-on", None, count.into()),
             ObservationKind::Gone => ("gone", None, 0),
             ObservationKind::AddressSilent => ("address-silent", None, 0),
             ObservationKind::AddressAnswers => ("address-answers", None, 0),
@@ -140,6 +145,7 @@ impl ObservationKind {
             "application-passed" => ObservationKind::VipCheckPassed,
             "frozen" => ObservationKind::Frozen,
             "isolated" => ObservationKind::Isolated,
+            "passed-on" => ObservationKind::PassedOn(u32::try_from(number).ok()?),
             "gone" => ObservationKind::Gone,
             "address-silent" => ObservationKind::AddressSilent,
             "address-answers" => ObservationKind::AddressAnswers,
@@ -225,6 +231,7 @@ mod tests {
             ObservationKind::AnsweredLast(node(3)),
             ObservationKind::MetOwner(node(1)),
             ObservationKind::LastSessions(node(1), 9),
+            ObservationKind::PassedOn(3),
             ObservationKind::Gone,
             ObservationKind::AddressSilent,
             ObservationKind::AddressAnswers,

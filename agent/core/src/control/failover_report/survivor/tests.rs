@@ -55,7 +55,11 @@ impl Site {
     /// Takes over 6250 ms after the last sign of `from`, and serves for a day.
     fn take_over(&mut self, from: u8, is_measured: bool) {
         let after = Some((node(from), Duration::from_millis(6250)));
-        self.see(ObservationKind::Survived { after, is_measured });
+        self.see(ObservationKind::Survived {
+            after,
+            is_measured,
+            follows_survivor: false,
+        });
         self.now_ms += 86_400_000;
         assert_eq!(self.step(), None);
     }
