@@ -57,6 +57,7 @@ pub(crate) fn run(shared: &Arc<Shared>, netlink: Netlink, socket: PacketSocket) 
         netlink,
         socket,
         present: BTreeSet::new(),
+        routed: BTreeMap::new(),
         known: BTreeSet::new(),
         absent: BTreeSet::new(),
         schedule: None,
@@ -100,6 +101,8 @@ struct AddressThread {
     socket: PacketSocket,
     /// The VIPs that were present at the last check.
     present: BTreeSet<(u32, IpAddr)>,
+    /// Whether each VIP was routed when it was last written, which decides its flags.
+    routed: BTreeMap<IpAddr, bool>,
     /// Every address that was ever in a plan.
     known: BTreeSet<IpAddr>,
     /// Known addresses that are not on this node and whose local clients were aborted.
@@ -175,10 +178,16 @@ impl AddressThread {
                     interface: placed.interface.clone(),
                 });
             }
-            if (exists && !self.shared.fence.lifetime()) || !self.may_refresh(until) {
+            let is_routed = plan.routed_vips.contains(&placed.address);
+            let is_current = exists
+                && self
+                    .routed
+                    .get(&placed.address)
+                    .is_none_or(|was| *was == is_routed);
+            if (is_current && !self.shared.fence.lifetime()) || !self.may_refresh(until) {
                 continue;
             }
-            match self.put(placed, plan.routed_vips.contains(&placed.address)) {
+            match self.put(placed, is_routed) {
                 Ok(()) if exists && existed => {}
                 Ok(()) => {
                     self.present.insert(key);
@@ -233,7 +242,9 @@ impl AddressThread {
             life,
             mark,
             is_routed,
-        )
+        )?;
+        self.routed.insert(placed.address, is_routed);
+        Ok(())
     }
 
     fn announce(&mut self, plan: &VipPlan) {

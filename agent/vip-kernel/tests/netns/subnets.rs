@@ -140,3 +140,22 @@ fn a_routed_virtual_ip_has_no_announcements_and_no_conflicts() {
     owner.configure(&[V4, V6], vec![]);
     wait_for("the announcements", ms(5000), || stale_entries() == 0);
 }
+
+#[test]
+#[ignore = "end-to-end test: use tests/run"]
+fn an_owned_ipv6_vip_loses_noprefixroute_while_it_is_routed() {
+    let Some(net) = Net::parallel() else { return };
+    let owner = Owner::start(&net, "a", FenceMode::Nftables, LONG_LEASE);
+    for is_routed in [false, true, false] {
+        let vips = vec![Vip {
+            is_routed,
+            ..vip(V6)
+        }];
+        owner.kernel.configure(vips, vec![]).expect("configured");
+        owner.renew(true);
+        wait_for("the address's flags", ms(5000), || {
+            let shown = net.sh("a", &format!("ip -6 address show to {V6}"));
+            shown.contains(V6) && shown.contains("noprefixroute") != is_routed
+        });
+    }
+}
