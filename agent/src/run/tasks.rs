@@ -69,11 +69,7 @@ pub(super) fn start_vip_tasks(services: &Services, api: &Api) {
         let probe =
             OwnerProbeTask::new(services).run(api.cx.consensus.clone(), services.env.clock.clone());
         services.spawn("owner-probe", probe);
-        let arp = routed_arp::run(
-            vips.clone(),
-            api.cx.consensus.clone(),
-            services.env.clock.clone(),
-        );
+        let arp = routed_arp::run(vips.clone(), api.cx.consensus.clone(), services.env.clone());
         services.spawn("routed-arp", arp);
     }
     if vips.sends_tickles() {

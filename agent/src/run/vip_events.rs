@@ -170,7 +170,7 @@ impl VipEventHandler {
         let text = self.claim(claim.address, claim.mac);
         tracing::warn!("{text}");
         if is_due(recorded, claim.address, now) {
-            self.note(CONFLICT_EVENT, text);
+            note(&self.env, &self.consensus, CONFLICT_EVENT, text);
         }
     }
 
@@ -183,7 +183,7 @@ impl VipEventHandler {
         );
         tracing::warn!("{text}");
         if is_due(recorded, address, self.env.clock.now().since_boot()) {
-            self.note("holder", text);
+            note(&self.env, &self.consensus, "holder", text);
         }
     }
 
@@ -209,26 +209,27 @@ impl VipEventHandler {
             format_mac(mac)
         )
     }
+}
 
-    /// Records the event in a separate task, so that this one never waits for a disk.
-    fn note(&self, kind: &'static str, text: String) {
-        let (consensus, at) = (self.consensus.clone(), self.env.clock.wall());
-        let task = async move {
-            let stamped = StampedCommand {
-                at,
-                by: String::new(),
-                command: Command::Note {
-                    kind: kind.to_owned(),
-                    text,
-                },
-                request: None,
-            };
-            if let Err(error) = consensus.propose(stamped).await {
-                tracing::info!(%error, kind, "event not recorded");
-            }
+/// Records the event in a separate task, so that the caller never waits for a disk.
+pub(super) fn note(env: &Environment, consensus: &Consensus, kind: &'static str, text: String) {
+    let consensus = consensus.clone();
+    let at = env.clock.wall();
+    let task = async move {
+        let stamped = StampedCommand {
+            at,
+            by: String::new(),
+            command: Command::Note {
+                kind: kind.to_owned(),
+                text,
+            },
+            request: None,
         };
-        self.env.tasks.spawn(kind, Box::pin(task));
-    }
+        if let Err(error) = consensus.propose(stamped).await {
+            tracing::info!(%error, kind, "event not recorded");
+        }
+    };
+    env.tasks.spawn(kind, Box::pin(task));
 }
 
 /// Returns whether an event for `address` is due, and if so starts a new interval.

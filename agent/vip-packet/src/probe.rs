@@ -108,11 +108,21 @@ pub(crate) fn watch(
 }
 
 /// See [`probe::has_balancer`].
-pub(crate) fn has_balancer(links: &[Arc<Link>], vip: IpAddr) -> io::Result<bool> {
+pub(crate) fn has_balancer(
+    links: &[Arc<Link>],
+    vip: IpAddr,
+    members: &[IpAddr],
+) -> io::Result<bool> {
     let link = link_of(links, vip)?;
     let adapters = platform::adapters().map_err(io::Error::other)?;
     let sources = sources(&adapters, links.iter());
-    probe::has_balancer(&Tap::open([link], &adapters), (link.nic(), vip), &sources)
+    probe::has_balancer(
+        &Tap::open([link], &adapters),
+        (link.nic(), vip),
+        &sources,
+        members,
+        &platform::neighbours(),
+    )
 }
 
 fn link_of(links: &[Arc<Link>], address: IpAddr) -> io::Result<&Arc<Link>> {

@@ -188,8 +188,8 @@ impl VirtualIps for PacketVips {
         }
     }
 
-    fn has_balancer(&self, vip: IpAddr) -> std::io::Result<bool> {
-        probe::has_balancer(&self.plane.egress.links(), vip)
+    fn has_balancer(&self, vip: IpAddr, members: &[IpAddr]) -> std::io::Result<bool> {
+        probe::has_balancer(&self.plane.egress.links(), vip, members)
     }
 
     fn watch_arp(

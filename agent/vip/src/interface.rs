@@ -47,11 +47,15 @@ pub trait VirtualIps: Send + Sync + 'static {
     }
     /// A routed VIP stays out of ARP and neighbour discovery unless it is one of these addresses.
     fn allow_in_arp(&self, _: BTreeSet<IpAddr>) {}
+    /// Whether [`Self::allow_in_arp`] is in effect.
+    fn can_hide_from_arp(&self) -> bool {
+        true
+    }
     /// Runs [`crate::probe::has_balancer`] for a managed address. Blocks for up to a second.
     ///
     /// # Errors
     /// The address's interface is not ready.
-    fn has_balancer(&self, _vip: IpAddr) -> std::io::Result<bool> {
+    fn has_balancer(&self, _vip: IpAddr, _members: &[IpAddr]) -> std::io::Result<bool> {
         Ok(false)
     }
     /// Sends gratuitous ARP and unsolicited neighbour advertisements again.

@@ -61,6 +61,16 @@ pub fn answers(
     sources: &[Source],
     wait: Duration,
 ) -> io::Result<BTreeMap<IpAddr, Mac>> {
+    answers_except(io, targets, sources, wait, &[])
+}
+
+fn answers_except(
+    io: &dyn FrameIo,
+    targets: &[Target],
+    sources: &[Source],
+    wait: Duration,
+    ignored: &[Mac],
+) -> io::Result<BTreeMap<IpAddr, Mac>> {
     let mut found = BTreeMap::new();
     for _ in 0..PROBES {
         for (nic, address) in targets.iter().filter(|(_, a)| !found.contains_key(a)) {
@@ -72,7 +82,9 @@ pub fn answers(
         {
             let claim = frames::read_claim(&frame).filter(|claim| {
                 let is_target = |(nic, a): &Target| nic.index == index && *a == claim.address;
-                targets.iter().any(is_target) && !io.is_own(claim.mac)
+                targets.iter().any(is_target)
+                    && !io.is_own(claim.mac)
+                    && !ignored.contains(&claim.mac)
             });
             if let Some(claim) = claim {
                 found.entry(claim.address).or_insert(claim.mac);
@@ -84,9 +96,20 @@ pub fn answers(
 
 /// Whether another machine answers for a routed VIP in this machine's subnet. For any other address,
 /// the answer could come from a router with proxy ARP, whose route still leads to the former owner.
-pub fn has_balancer(io: &dyn FrameIo, vip: Target, sources: &[Source]) -> io::Result<bool> {
+///
+/// The MAC addresses that the `neighbours` cache has for `members` do not count, because a switch
+/// with ARP suppression may still answer with the former owner's.
+pub fn has_balancer(
+    io: &dyn FrameIo,
+    vip: Target,
+    sources: &[Source],
+    members: &[IpAddr],
+    neighbours: &[(IpAddr, Mac)],
+) -> io::Result<bool> {
+    let of_members = neighbours.iter().filter(|(host, _)| members.contains(host));
+    let ignored = Vec::from_iter(of_members.map(|(_, mac)| *mac));
     let is_in_subnet = sources.iter().any(|source| source.is_near(vip));
-    Ok(is_in_subnet && !answers(io, &[vip], sources, BALANCER_PROBE)?.is_empty())
+    Ok(is_in_subnet && !answers_except(io, &[vip], sources, BALANCER_PROBE, &ignored)?.is_empty())
 }
 
 /// See [`crate::VirtualIps::watch_arp`].
@@ -219,7 +242,64 @@ fn is_from_a_host(frame: &[u8]) -> bool {
 mod tests {
     use super::*;
     use crate::frames::{announcements, arp_reply, arp_request};
+    use std::cell::{Cell, RefCell};
+    use std::collections::VecDeque;
     use std::net::Ipv4Addr;
+
+    /// Machines that answer every ARP request, in order.
+    #[derive(Default)]
+    struct Responders {
+        macs: Vec<Mac>,
+        replies: RefCell<VecDeque<(u32, Vec<u8>)>>,
+        now: Cell<Duration>,
+    }
+
+    impl FrameIo for Responders {
+        fn now(&self) -> Duration {
+            self.now.get()
+        }
+
+        fn is_own(&self, _: Mac) -> bool {
+            false
+        }
+
+        fn send(&self, nic: Nic, frame: &[u8]) -> io::Result<()> {
+            for mac in &self.macs {
+                let reply = arp_reply(read_arp_request(frame).unwrap(), *mac);
+                self.replies.borrow_mut().push_back((nic.index, reply));
+            }
+            Ok(())
+        }
+
+        fn receive(&self, timeout: Duration) -> io::Result<Option<(u32, Vec<u8>)>> {
+            self.now.set(self.now() + timeout);
+            Ok(self.replies.borrow_mut().pop_front())
+        }
+    }
+
+    #[test]
+    fn a_member_is_no_balancer_and_hides_none() {
+        let ip = |host: u8| IpAddr::from([10, 0, 0, host]);
+        let mac = |host: u8| [2, 0, 0, 0, 0, host];
+        let nic = Nic {
+            index: 1,
+            mac: mac(1),
+        };
+        let source = Source {
+            mac: mac(1),
+            address: ip(1),
+            prefix: 24,
+        };
+        let neighbours = [2, 3].map(|host| (ip(host), mac(host)));
+        for (macs, expected) in [(vec![mac(2)], false), (vec![mac(2), mac(3)], true)] {
+            let io = Responders {
+                macs,
+                ..Responders::default()
+            };
+            let found = has_balancer(&io, (nic, ip(100)), &[source], &[ip(2)], &neighbours);
+            assert_eq!(found.unwrap(), expected);
+        }
+    }
 
     #[test]
     fn replies_and_announcements_are_distinguished() {

@@ -98,6 +98,8 @@ pub(crate) struct TableRequests {
     pub(crate) refused_connections: u64,
     /// See [`crate::VirtualIps::allow_in_arp`].
     pub(crate) allowed_in_arp: BTreeSet<IpAddr>,
+    /// Set by this thread while the ARP filter is installed and up to date.
+    pub(crate) filters_arp: bool,
     /// The TCP probe to fence.
     pub(crate) owner_probe: Option<OwnerProbe>,
     /// Set by this thread.
@@ -253,7 +255,8 @@ impl TablesThread {
         } else {
             self.write_source_filter(&plan, lost)?;
         }
-        self.write_arp_filter(&plan, &have, lost)?;
+        let filters_arp = self.write_arp_filter(&plan, &have, lost);
+        self.shared.tables.change(|o| o.filters_arp = filters_arp);
         self.write_intercept(lost)?;
         let direct = self.shared.tables.read(|o| o.direct_ports.clone());
         if self.written.intercept.is_some() {
@@ -504,12 +507,13 @@ impl TablesThread {
     }
 
     /// Most networks do not need this filter, so a node that cannot install it may still own the VIPs.
+    /// Returns whether it is in effect.
     fn write_arp_filter(
         &mut self,
         plan: &VipPlan,
         addresses: &[addresses::KernelAddress],
         lost: bool,
-    ) -> Result<(), VipError> {
+    ) -> bool {
         let allowed = self.shared.tables.read(|o| o.allowed_in_arp.clone());
         if lost || !self.written.has_arp_filter {
             let is_needed = self.written.has_arp_filter || !plan.routed_vips.is_subset(&allowed);
@@ -518,7 +522,7 @@ impl TablesThread {
                 .arp_filter_failed
                 .is_some_and(|at| boot_now() < at + FILTER_RETRY);
             if !is_needed || failed_recently {
-                return Ok(());
+                return false;
             }
             let result = self.nft.run(&arp_filter::rules());
             self.written.has_arp_filter = result.is_ok();
@@ -529,11 +533,16 @@ impl TablesThread {
                 if self.written.arp_filter_failed.replace(boot_now()).is_none() {
                     tracing::warn!(%error, "cannot keep routed virtual IPs out of ARP, which a one-armed load balancer requires");
                 }
-                return Ok(());
+                return false;
             }
             self.record_objects();
         }
         self.fill(plan, arp_filter::contents(plan, &allowed, addresses))
+            .inspect_err(|error| {
+                self.shared
+                    .report_failure(format!("cannot update the ARP filter: {error}"));
+            })
+            .is_ok()
     }
 
     fn write_intercept(&mut self, lost: bool) -> Result<(), VipError> {

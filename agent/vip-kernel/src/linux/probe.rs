@@ -227,7 +227,7 @@ impl Prober {
     }
 
     /// See [`probe::has_balancer`].
-    pub(crate) fn has_balancer(&self, vip: IpAddr) -> io::Result<bool> {
+    pub(crate) fn has_balancer(&self, vip: IpAddr, members: &[IpAddr]) -> io::Result<bool> {
         let plan = self.shared.plan();
         let placed = plan
             .find(vip)
@@ -241,6 +241,8 @@ impl Prober {
             &Wire::open(PacketFilter::Answers, &links)?,
             target,
             &sources,
+            members,
+            &neighbours::list(&mut rtnetlink()?, None).unwrap_or_default(),
         )
     }
 

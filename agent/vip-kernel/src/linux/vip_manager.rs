@@ -390,8 +390,12 @@ impl VirtualIps for VipManager {
         });
     }
 
-    fn has_balancer(&self, vip: IpAddr) -> std::io::Result<bool> {
-        self.prober.has_balancer(vip)
+    fn can_hide_from_arp(&self) -> bool {
+        self.kernel.shared().tables.read(|o| o.filters_arp)
+    }
+
+    fn has_balancer(&self, vip: IpAddr, members: &[IpAddr]) -> std::io::Result<bool> {
+        self.prober.has_balancer(vip, members)
     }
 
     fn watch_arp(
