@@ -22,6 +22,10 @@ pub(super) struct Mailbox {
     newest: Option<Severity>,
     /// The machines that those problems concern. A loss of quorum concerns all.
     named: BTreeSet<usize>,
+    /// Those of them that have recovered since.
+    recovered: BTreeSet<usize>,
+    /// The rate limit holds an event.
+    is_held: bool,
     /// Each machine's present fault.
     faults: [Fault; 4],
     /// The severity of each node's status, and for how many seconds the mail has contradicted it.
@@ -84,6 +88,7 @@ pub(super) fn receive(site: &Site, sender: usize, attempt: &DeliveryAttempt, pro
     site.with(|m| {
         m.mailbox.newest = open.iter().map(|p| p.severity).max();
         m.mailbox.named = named;
+        m.mailbox.recovered.clear();
     });
 }
 
@@ -97,13 +102,14 @@ pub(super) fn check_faults(site: &Site) {
             let is_planned = machine.has(Trouble::TakenOut) || machine.has(Trouble::Restarting);
             if is_planned || !machine.has_server_trouble() {
                 *fault = Fault::default();
-                // Once the checks have seen the repair, the next fault needs a message of its own.
                 if now() > machine.up_by {
-                    m.mailbox.named.remove(&node);
+                    m.mailbox.recovered.insert(node);
                 }
                 return None;
             }
-            fault.is_mailed |= m.mailbox.named.contains(&node);
+            // A relapse needs a message of its own, unless it is a held repeat of the newest one.
+            let is_current = m.mailbox.is_held || !m.mailbox.recovered.contains(&node);
+            fault.is_mailed |= is_current && m.mailbox.named.contains(&node);
             for (witness, time) in fault.witnessed_for.iter_mut().enumerate() {
                 *time = if senders.contains(&witness) {
                     *time + TICK
@@ -144,9 +150,9 @@ pub(super) fn on_status(mailer: &Mailer<'_>, status: Option<&[Condition]>) {
     // docs/reference/alerts.md: a warning lasts through the warm-up, a reboot sends none, and the
     // status says when the rate limit holds a repeated end.
     let is_held =
-        || mailer.with_notifier(|_, m| Restriction::of(&facts.config.notifies[0], m).is_some());
+        mailer.with_notifier(|_, m| Restriction::of(&facts.config.notifies[0], m).is_some());
     let may_differ = match (shown, mailed) {
-        (None, Some(Severity::Warning)) => facts.health.values().any(|h| h.warms) || is_held(),
+        (None, Some(Severity::Warning)) => facts.health.values().any(|h| h.warms) || is_held,
         (Some(Severity::Warning), None) => !facts.restarts.is_empty(),
         _ => false,
     };
@@ -160,8 +166,11 @@ pub(super) fn on_status(mailer: &Mailer<'_>, status: Option<&[Condition]>) {
         *before = shown;
         *seconds
     });
-    let is_undecided = shown != mailed && seconds * 1000 < MAILED_AFTER && !is_held();
-    site.with(|m| m.mailbox.is_undecided = is_undecided);
+    let is_undecided = shown != mailed && seconds * 1000 < MAILED_AFTER && !is_held;
+    site.with(|m| {
+        m.mailbox.is_undecided = is_undecided;
+        m.mailbox.is_held = is_held;
+    });
     if seconds * 1000 == MAILED_AFTER {
         site.violate(format!(
             "mail: the status of node-{node} has been {shown:?} for a minute, but the newest message says {mailed:?}"

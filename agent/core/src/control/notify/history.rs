@@ -101,8 +101,8 @@ impl History {
         // A channel that selects only outages is still told which warnings remain.
         let logged = open_conditions(facts);
         let hidden = unreported_conditions(facts);
-        let faults = problems.iter().filter(|p| needs_attention(p));
-        faults.flat_map(|p| &p.symptoms).any(|symptom| {
+        let symptoms = problems.iter().flat_map(|p| &p.symptoms);
+        symptoms.filter(|s| is_fault(s)).any(|symptom| {
             let key = key_of(&symptom.id);
             let selected = self.open(&key).map(|episode| episode.severity);
             let visible = logged.get(&key).filter(|_| !hidden.contains_key(&key));
@@ -169,6 +169,9 @@ pub(super) fn key_of(id: &ProblemId) -> ConditionKey {
 
 /// Advisories and planned work appear in no alert about something else.
 pub(super) fn needs_attention(problem: &Problem) -> bool {
-    let is_fault = |s: &Symptom| s.severity >= Severity::Warning && !s.is(ConditionKind::Advisory);
     problem.symptoms.iter().any(is_fault)
+}
+
+fn is_fault(symptom: &Symptom) -> bool {
+    symptom.severity >= Severity::Warning && !symptom.is(ConditionKind::Advisory)
 }
