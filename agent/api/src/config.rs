@@ -338,9 +338,7 @@ fn validate(
     };
     let active = facts.active_version;
     problems.extend(record_version::problem(file, text, &parsed.config, active));
-    if active < RecordVersion(4) {
-        problems.extend(new_syntax_problems(file, text));
-    }
+    problems.extend(new_syntax_problems(file, text, active));
     // The preview of a rollback must accept what the rollback accepts.
     if !timing.is_kept {
         let addresses = check_new_addresses(file, text, Some(&**facts.written()), &parsed.config);

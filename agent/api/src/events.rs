@@ -121,8 +121,13 @@ fn matches_elsewhere(facts: &Facts, event: &EventRecord, text: &str) -> bool {
     event.what.kind().contains(text)
         || label(event.what.kind()) == text
         || event.by.contains(text)
-        || headline(facts, &event.what).is_some_and(|line| line.contains(text))
+        || headline(facts, &event.what).is_some_and(|line| matches_headline(&line, text))
         || describe(facts, &event.what, Wording::Audit, diff::changes).contains(text)
+}
+
+/// A headline has display names, which match in any letter case.
+fn matches_headline(line: &str, text: &str) -> bool {
+    line.to_lowercase().contains(&text.to_lowercase())
 }
 
 /// The backends that have a display name, and their servers.

@@ -17,6 +17,14 @@ pub(crate) fn is_pfx(der: &[u8]) -> bool {
     is_binary(der) && Header::from_ber(der).is_ok_and(|(fields, _)| fields.starts_with(&[2, 1, 3]))
 }
 
+/// A private key begins with the version 0 or 1. An encrypted one has an algorithm and a string.
+pub(crate) fn is_key(der: &[u8]) -> bool {
+    matches!(
+        elements(der).as_deref(),
+        Some([[2, 1, 0 | 1], ..] | [[0x30, ..], [4, ..]])
+    )
+}
+
 pub(crate) fn certificates(der: &[u8]) -> Result<Vec<CertificateDer<'static>>, FileError> {
     if is_pfx(der) {
         return Err(FileError::UnexpectedPfx);

@@ -30,7 +30,9 @@ pub enum FileError {
     /// One checksum covers the password and the content.
     #[error("wrong password, or the PFX file is damaged")]
     PfxPassword,
-    #[error("the PFX file has no certificate with a private key; export it again with the key")]
+    #[error(
+        "the PFX file has no private key, or does not link it to a certificate; export it again with the key, or convert it with `openssl pkcs12 -in FILE -nodes -out web.pem`"
+    )]
     PfxWithoutKey,
     #[error(
         "the PFX file is damaged, or its encryption is not supported; export it again with a password and AES256-SHA256 or TripleDES-SHA1"

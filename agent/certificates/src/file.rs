@@ -75,6 +75,11 @@ fn certificates_in(block: Block) -> Result<Certificates, FileError> {
     der::certificates(&pem::decode(&block.body?).ok_or(FileError::DamagedCertificate)?)
 }
 
+/// Whether the file has a PEM block with the label `CERTIFICATE`.
+pub fn has_certificate_block(file: &[u8]) -> bool {
+    !pem::blocks(file, &[CERTIFICATE]).is_empty()
+}
+
 /// Returns all certificates as clean PEM.
 ///
 /// # Errors
@@ -96,6 +101,9 @@ pub fn key(file: &[u8]) -> Result<String, FileError> {
         Some(first) => first,
         None if Pfx::find(file).is_some() => Err(FileError::UnexpectedPfx),
         None if der::is_binary(file) => Err(FileError::DerKey),
+        None if pem::wrapped_file(file).is_some_and(|inner| der::is_key(&inner)) => {
+            Err(FileError::DerKey)
+        }
         None => Err(FileError::NoKey),
     }
 }

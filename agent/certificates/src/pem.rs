@@ -72,3 +72,10 @@ fn body(label: &'static str, rest: &str) -> Result<String, FileError> {
     }
     Ok(body)
 }
+
+/// Decodes the first `CERTIFICATE` block. The web UI's script and `certutil -encode` give this
+/// label to any binary file.
+pub(crate) fn wrapped_file(file: &[u8]) -> Option<Vec<u8>> {
+    let block = blocks(file, &[CERTIFICATE]).into_iter().next()?;
+    decode(&block.body.ok()?)
+}

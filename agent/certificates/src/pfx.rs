@@ -25,9 +25,7 @@ impl Pfx {
         if der::is_pfx(file) {
             return Some(Pfx(file.to_vec()));
         }
-        // The web UI's script and `certutil -encode` give this label to any binary file.
-        let block = pem::blocks(file, &[CERTIFICATE]).into_iter().next()?;
-        let content = pem::decode(&block.body.ok()?)?;
+        let content = pem::wrapped_file(file)?;
         der::is_pfx(&content).then_some(Pfx(content))
     }
 

@@ -224,3 +224,19 @@ fn a_rejected_certificate_gets_a_remedy_that_applies() {
         );
     }
 }
+
+#[test]
+#[ignore = "needs openssl: use tests/run"]
+fn a_der_key_gets_the_advice_to_convert_it() {
+    if !require_programs(&["openssl"]) {
+        return;
+    }
+    let pki = Pki::new("", "");
+    for options in ["-nocrypt", "-passout pass:secret"] {
+        let binary = pki.openssl(&format!(
+            "pkcs8 -topk8 -in server.key -outform der {options}"
+        ));
+        assert_eq!(key(&binary), Err(FileError::DerKey));
+        assert_eq!(key(&wrapped(&binary)), Err(FileError::DerKey));
+    }
+}

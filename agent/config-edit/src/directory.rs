@@ -3,6 +3,7 @@
 use crate::draft::Draft;
 use crate::form::{EditForm, Field, Filled, Input, Place, Result, words};
 use crate::tree;
+use ha_config::cluster_file::controller_in_old_syntax;
 use ha_core::model::directory::{Directory, GROUPS_MAX, GroupMapping, Sid};
 use ha_core::state::trust::Access;
 use std::collections::{BTreeMap, BTreeSet};
@@ -124,7 +125,7 @@ fn entered_groups(draft: &Draft, input: &Filled, found: &GroupSids) -> Result<Ve
         for name in names(input.get(field)) {
             let Some(sid) = known_sid(draft, input, name).or_else(|| found.get(name).cloned())
             else {
-                return Err(place.error(format!("the domain has no security group “{name}”: enter its pre-Windows 2000 name without the domain, or its SID")));
+                return Err(place.error(format!("the domain has no security group “{name}”: enter its pre-Windows 2000 name or its SID")));
             };
             if sid.is_too_broad() {
                 return Err(place.error(format!("“{name}” would admit too many accounts: create a group for the people who need this access")));
@@ -159,12 +160,10 @@ pub(crate) fn change(draft: &mut Draft, input: &Filled, found: &GroupSids) -> Re
         tree::set(table, "domain", input.toml("domain"));
     }
     if input.is_changed("servers") {
+        let servers = words(input.get("servers"))
+            .map(|typed| controller_in_old_syntax(typed).unwrap_or_else(|| typed.to_owned()));
         // The order matters, and `set_list` would keep the old one.
-        tree::set(
-            table,
-            "servers",
-            Some(Value::from_iter(words(input.get("servers")))),
-        );
+        tree::set(table, "servers", Some(Value::from_iter(servers)));
     }
     if input.is_changed("ca") {
         tree::set(table, "ca", input.toml("ca"));

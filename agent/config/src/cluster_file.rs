@@ -25,6 +25,7 @@ mod virtual_ip;
 
 pub use check::kind_options;
 pub use direct::{direct_line, direct_owner_problem};
+pub use directory::controller_in_old_syntax;
 pub use display_names::DISPLAY_NAME_MAX;
 pub use survivors::leaving_serve_problems;
 

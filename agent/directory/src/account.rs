@@ -113,8 +113,14 @@ impl Connection {
     }
 
     async fn group_sid(&self, name: &str) -> Result<Option<Sid>, Problem> {
+        let (name, sid_prefix) = match name.split_once('\\') {
+            Some((domain, name)) if domain.eq_ignore_ascii_case("BUILTIN") => (name, "S-1-5-32-"),
+            Some((domain, name)) if domain.eq_ignore_ascii_case(&self.domain()) => (name, ""),
+            _ => (name, ""),
+        };
         let group = self.find_named(IS_SECURITY_GROUP, name).await?;
-        Ok(group.and_then(|group| group.sid()))
+        let sid = group.and_then(|group| group.sid());
+        Ok(sid.filter(|sid| sid.0.starts_with(sid_prefix)))
     }
 
     /// Finds `name` or `DOMAIN\name` among the entries that match the filter `kind`.
@@ -145,7 +151,9 @@ impl Connection {
         )
         .await?;
         let own = entry.and_then(|entry| entry.text("nETBIOSName"));
-        Ok(own.is_some_and(|own| own.eq_ignore_ascii_case(name)))
+        // A global catalog serves only some attributes.
+        let own = own.ok_or(Problem::NoNetbiosName)?;
+        Ok(own.eq_ignore_ascii_case(name))
     }
 
     async fn find(&self, filter: &str) -> Result<Option<Entry>, Problem> {

@@ -31,6 +31,16 @@ pub struct Connection {
     _driver: JoinSet<ldap3::result::Result<()>>,
 }
 
+impl Connection {
+    /// The DNS name of the controller's domain.
+    pub(crate) fn domain(&self) -> String {
+        self.base
+            .to_lowercase()
+            .replace("dc=", "")
+            .replace(',', ".")
+    }
+}
+
 /// Tries the controllers in the configured order.
 pub async fn connect(directory: &Directory) -> Result<Connection, Unavailable> {
     let servers = &directory.servers;
@@ -105,11 +115,7 @@ async fn open(server: &DomainController, directory: &Directory) -> Result<Connec
     };
     let connection = guarded(CONNECT_WITHIN, work.boxed()).await?;
     // Another domain's controller must neither see the passwords nor vouch for the users.
-    let domain = connection
-        .base
-        .to_lowercase()
-        .replace("dc=", "")
-        .replace(',', ".");
+    let domain = connection.domain();
     if domain != directory.domain {
         return Err(Problem::other(format!(
             "its domain is {domain}: correct the domain or the controller"
@@ -129,7 +135,9 @@ async fn open_address(
         ServerName::DnsName(_) => format!("ldaps://{}", server.host),
         _ => "ldaps://0.0.0.0".to_owned(),
     };
-    let tls = verifying_client(name, ca).await.map_err(Problem::other)?;
+    let tls = verifying_client(name, ca)
+        .await
+        .map_err(Problem::UnusableCa)?;
     let stream = source_ports::connect((address, server.port)).await;
     let stream = stream.and_then(|stream| stream.into_std());
     let stream = stream.map_err(Problem::other)?;

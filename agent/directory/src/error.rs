@@ -18,6 +18,11 @@ pub enum Problem {
     Certificate(CertificateFault),
     #[error("the response is not that of an Active Directory domain controller")]
     InvalidResponse,
+    #[error("cannot read the domain's NetBIOS name: use port 636, not the global catalog")]
+    NoNetbiosName,
+    /// This node has no CA with which to verify the controller.
+    #[error("{0}")]
+    UnusableCa(String),
     #[error("{0}")]
     Other(String),
 }

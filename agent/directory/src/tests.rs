@@ -24,6 +24,10 @@ enum Mock {
     /// Lists only groups in the token, and gives this name for the bound account.
     Principal(&'static str),
     ChildDomain,
+    /// Omits the NetBIOS name.
+    GlobalCatalog,
+    /// Gives every entry the SID `S-1-5-32-544`.
+    Builtin,
     Expired,
     OtherName,
 }
@@ -59,16 +63,24 @@ fn entry(mock: Mock) -> Vec<u8> {
         Mock::Principal(name) => vec![name.into()],
         _ => vec![],
     };
+    let netbios_name = match mock {
+        Mock::GlobalCatalog => vec![],
+        _ => vec![b"CORP".to_vec()],
+    };
+    let own_sid = match mock {
+        Mock::Builtin => vec![1, 2, 0, 0, 0, 0, 0, 5, 32, 0, 0, 0, 32, 2, 0, 0],
+        _ => sid(1100),
+    };
     let attributes = [
         ("msDS-PrincipalName", principal),
         (
             "configurationNamingContext",
             vec![b"CN=Configuration".to_vec()],
         ),
-        ("nETBIOSName", vec![b"CORP".to_vec()]),
+        ("nETBIOSName", netbios_name),
         ("defaultNamingContext", vec![b"DC=example,DC=test".to_vec()]),
         ("tokenGroups", token),
-        ("objectSid", vec![sid(1100)]),
+        ("objectSid", vec![own_sid]),
         ("sAMAccountName", vec![b"Alice".to_vec()]),
     ];
     let attributes = attributes.map(|(key, values)| {
@@ -290,6 +302,36 @@ async fn the_token_need_not_list_the_account_itself() {
 async fn a_damaged_ca_is_not_blamed_on_the_controller() {
     let (mut directory, _) = start(&[Mock::Healthy]).await;
     directory.ca.drain(100..165);
-    let outage = connect(&directory).await.err().unwrap().to_string();
-    assert!(outage.contains("CA: a certificate is damaged"), "{outage}");
+    let outage = connect(&directory).await.err().unwrap();
+    assert!(matches!(outage.0[0].problem, Problem::UnusableCa(_)));
+    assert!(
+        outage.to_string().contains("CA: a certificate is damaged"),
+        "{outage}"
+    );
+}
+
+#[tokio::test]
+async fn a_group_name_can_include_its_domain() {
+    for (mock, name, expected) in [
+        (Mock::Healthy, "corp\\Print", Ok(true)),
+        (Mock::Healthy, "other.test\\Print", Ok(false)),
+        (Mock::Healthy, "BUILTIN\\Print", Ok(false)),
+        (Mock::Builtin, "Builtin\\Administrators", Ok(true)),
+        (Mock::GlobalCatalog, "Example.test\\Print", Ok(true)),
+        (
+            Mock::GlobalCatalog,
+            "CORP\\Print",
+            Err(Problem::NoNetbiosName),
+        ),
+    ] {
+        let (directory, _) = start(&[mock]).await;
+        let connection = connect(&directory).await.unwrap();
+        let groups = [name.to_owned()];
+        let found = match connection.sign_in("CORP\\alice", "secret", &groups).await {
+            Ok(account) => Ok(account.named_groups[0].is_some()),
+            Err(SignInError::Unreadable(failure)) => Err(failure.problem),
+            Err(other) => panic!("{other}"),
+        };
+        assert_eq!(found, expected, "{name}");
+    }
 }

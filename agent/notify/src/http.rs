@@ -113,6 +113,7 @@ pub(crate) async fn post(
             let error = first_error.get_or_init(|| error);
             agent(&trust)?.run(request).map_err(|second| match second {
                 ureq::Error::Timeout(_) => error.clone(),
+                other if tls::is_unspecific(&other) => error.clone(),
                 other => describe(other, timeout),
             })
         });

@@ -52,7 +52,7 @@ fn handshake(
     Ok(TlsConnector::from(Arc::new(config(trust)?)).connect(name, stream))
 }
 
-/// Runs a handshake that may block. Its thread ends soon after this future is dropped.
+/// Runs the second handshake, which may block. Its thread ends soon after this future is dropped.
 pub(crate) async fn handshake_on_thread(
     stream: TcpStream,
     host: &str,
@@ -75,7 +75,25 @@ pub(crate) async fn handshake_on_thread(
     let started = thread.spawn(work);
     started.map_err(|e| DeliveryError::temporary(format!("cannot start a thread: {e}")))?;
     let stopped = |_| DeliveryError::temporary("the TLS handshake stopped unexpectedly");
-    result.await.map_err(stopped)?.map_err(failed)
+    result.await.map_err(stopped)?.map_err(retry_failed)
+}
+
+/// Whether an error of [`Trust::Platform`] says less than the unknown issuer that led to the retry.
+/// Windows reports a missing issuer as `Other`.
+pub(crate) fn is_unspecific(error: &(dyn Error + 'static)) -> bool {
+    matches!(
+        cause(error),
+        Some(rustls::Error::InvalidCertificate(CertificateError::Other(
+            _
+        )))
+    )
+}
+
+fn retry_failed(error: io::Error) -> DeliveryError {
+    if is_unspecific(&error) {
+        return handshake_error(&CertificateError::UnknownIssuer.into());
+    }
+    failed(error)
 }
 
 /// Finds the TLS error among the causes of `error`.
@@ -171,4 +189,21 @@ fn config(trust: &Trust) -> Result<ClientConfig, DeliveryError> {
             .with_custom_certificate_verifier(verifier.clone()),
     };
     Ok(builder.with_no_client_auth())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unspecific_error_of_the_retry_keeps_the_unknown_issuer() {
+        let other = rustls::OtherError(Arc::new(io::Error::other("no chain")));
+        for (error, words) in [
+            (CertificateError::Other(other), "not trusted"),
+            (CertificateError::Revoked, "revoked"),
+        ] {
+            let text = retry_failed(io::Error::other(rustls::Error::from(error))).text;
+            assert!(text.contains(words), "{text}");
+        }
+    }
 }

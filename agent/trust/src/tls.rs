@@ -82,10 +82,18 @@ pub fn server(
 /// A server for browsers, with a user-supplied PEM chain and key and no client authentication.
 ///
 /// # Errors
-/// Fails if the certificate or key is missing, or if they do not match.
+/// Fails if the certificate or key is missing or truncated, or if they do not match.
 pub fn web_server(certificate: &[u8], key: &[u8]) -> Result<ServerConfig, TrustError> {
-    let chain = Bundle::read(certificate).require_any()?.certificates;
-    browser_server(chain, read_key(key)?)
+    let bundle = Bundle::read(certificate);
+    // A half-written renewal must not replace a good chain. However, damage that rustls overlooks
+    // was accepted by 0.4.0, and must not stop the web UI after an upgrade.
+    let is_well_formed = CertificateDer::pem_slice_iter(certificate).all(|block| block.is_ok());
+    let bundle = if is_well_formed {
+        bundle.require_any()?
+    } else {
+        bundle.require_all()?
+    };
+    browser_server(bundle.certificates, read_key(key)?)
 }
 
 impl From<FileError> for TrustError {

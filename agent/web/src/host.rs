@@ -67,6 +67,9 @@ pub struct DirectoryTestResult {
 pub enum DirectoryTestError {
     /// No controller is usable, and one has an untrusted certificate. The text has each reason.
     Untrusted(String),
+    InvalidName,
+    /// The account has too many failed sign-ins.
+    Throttled,
     /// The account cannot sign in, for this reason.
     Refused(String),
     Other(tonic::Status),

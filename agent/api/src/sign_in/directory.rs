@@ -150,10 +150,10 @@ impl DirectorySignIns {
                 groups: account.named_groups,
                 unusable: unusable_controllers(&test.settings).await,
             }),
+            Err(Reason::InvalidName) => Err(DirectoryTestError::InvalidName),
+            Err(Reason::Throttled) => Err(DirectoryTestError::Throttled),
             // Only an admin can run a test, and the audit log shows the same reason.
-            Err(reason @ (Reason::InvalidName | Reason::Throttled | Reason::Refused(_))) => {
-                Err(DirectoryTestError::Refused(reason.to_string()))
-            }
+            Err(Reason::Refused(reason)) => Err(DirectoryTestError::Refused(reason.to_string())),
             Err(Reason::Unavailable(why)) if why.is_untrusted() => {
                 Err(DirectoryTestError::Untrusted(why.to_string()))
             }

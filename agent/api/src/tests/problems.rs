@@ -289,7 +289,7 @@ async fn a_search_of_the_events_finds_the_name_that_a_problem_uses() {
     set_failing(&cluster, 2, true);
     assert!(only_problem(&cluster).await.what.starts_with("Spooler"));
     let search = pb::EventsRequest {
-        grep: "Spooler fails".into(),
+        grep: "SPOOLER fails".into(),
         ..Default::default()
     };
     let mut found = cluster.admin(1).events(search).await.unwrap().into_inner();

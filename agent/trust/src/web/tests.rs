@@ -17,6 +17,10 @@ fn a_joined_chain_is_imported_whole_and_an_unusable_key_is_explained() {
     let overlooked = format!("{one}\u{feff}{}", &one[..100]);
     assert!(tls::web_server(overlooked.as_bytes(), file.as_bytes()).is_ok());
 
+    let truncated = format!("{one}{}", &one[..100]);
+    let why = tls::web_server(truncated.as_bytes(), file.as_bytes()).unwrap_err();
+    assert!(why.to_string().contains("END CERTIFICATE"), "{why}");
+
     let unusable = one.replace("CERTIFICATE", "PRIVATE KEY");
     let why = tls::web_server(one.as_bytes(), unusable.as_bytes()).unwrap_err();
     assert!(why.to_string().contains("P-256 or P-384"), "{why}");

@@ -74,7 +74,7 @@ impl DirectoryCheck {
             let since = last.failing_since.unwrap_or(now);
             let faults = match result {
                 Ok(shown) => problems(shown, &BTreeSet::new(), RULE, wall),
-                Err(fault @ Problem::Certificate(_)) => {
+                Err(fault @ (Problem::Certificate(_) | Problem::UnusableCa(_))) => {
                     vec![fault.to_string()]
                 }
                 // A controller that restarts for its updates is no reason for an alert.
@@ -125,6 +125,7 @@ mod tests {
         let mut check = DirectoryCheck::default();
         let now = Instant::ZERO;
         for (result, warnings, is_repeated) in [
+            (Err(Problem::UnusableCa("damaged".to_owned())), 1, true),
             (Ok(valid_for(29)), 1, true),
             (Err(Problem::Certificate(Untrusted)), 1, true),
             (Err(Problem::TimedOut), 1, true),

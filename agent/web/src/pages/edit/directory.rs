@@ -83,6 +83,14 @@ fn explain(node: &str, why: DirectoryTestError) -> Vec<EditError> {
                 "The password was not sent, because {node} does not trust the controller's certificate ({reasons}). On a domain controller, open `certlm.msc`, and export the CA that issued the controller's certificate, from Intermediate or Trusted Root Certification Authorities. Then choose that file here."
             ),
         ),
+        DirectoryTestError::InvalidName => error(
+            Place::Field(TEST_NAME),
+            "enter a valid account name, such as j.smith@example.org or EXAMPLE\\j.smith",
+        ),
+        DirectoryTestError::Throttled => error(
+            Place::Field(TEST_PASSWORD),
+            "too many failed sign-ins, so the password was not checked: wait about 30 minutes, or test with another account",
+        ),
         DirectoryTestError::Refused(reason) => error(Place::Field(TEST_PASSWORD), reason),
         DirectoryTestError::Other(status) => error(Place::Form, status.message()),
     }
@@ -133,4 +141,21 @@ pub fn require_tested(request: &PageRequest<'_>, edited: &Edited) -> Result<(), 
 
 fn digest(request: &PageRequest<'_>, edited: &Edited) -> String {
     request.host.submission_id(TESTED, &edited.text).to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refused_test_has_its_remedy_at_the_right_field() {
+        for (why, field, words) in [
+            (DirectoryTestError::InvalidName, TEST_NAME, "such as"),
+            (DirectoryTestError::Throttled, TEST_PASSWORD, "30 minutes"),
+        ] {
+            let error = explain("node-1", why).remove(0);
+            assert_eq!(error.place, Place::Field(field));
+            assert!(error.message.contains(words), "{}", error.message);
+        }
+    }
 }
