@@ -11,7 +11,7 @@ use std::{env, fs, io};
 /// The pages outside `docs` that the index lists.
 const PROJECT_PAGES: [&str; 3] = ["ARCHITECTURE.md", "CONTRIBUTING.md", "SECURITY.md"];
 /// The URLs that an earlier release served, each with the section that now has its subject.
-const MOVED: [(&str, &str); 5] = [
+const MOVED: [(&str, &str); 14] = [
     (
         "/help/tasks/take-out-a-server",
         "docs/tasks/patch.md#take-one-server-out-of-service",
@@ -31,6 +31,42 @@ const MOVED: [(&str, &str); 5] = [
     (
         "/help/reference/rebalancing",
         "docs/reference/maintenance.md#rebalancing",
+    ),
+    (
+        "/help/advanced/automation",
+        "docs/advanced/actions.md#where-the-settings-are",
+    ),
+    (
+        "/help/advanced/two-sites",
+        "docs/advanced/routed-vip.md#two-sites-on-one-vlan",
+    ),
+    (
+        "/help/concepts/timing",
+        "docs/tasks/change-the-timing.md#how-fast-a-failover-is",
+    ),
+    (
+        "/help/reference/tested-on-windows",
+        "docs/dev/tested-on-windows.md#what-has-run-on-windows",
+    ),
+    (
+        "/help/reference/self-test-checks",
+        "docs/advanced/self-test.md#checks-of-the-self-test",
+    ),
+    (
+        "/help/reference/import",
+        "docs/advanced/import.md#unsupported-features",
+    ),
+    (
+        "/help/reference/native-mode",
+        "docs/advanced/native-mode.md#the-fence-of-native-mode",
+    ),
+    (
+        "/help/reference/direct-connections",
+        "docs/advanced/direct-mode.md#balancing-in-direct-mode",
+    ),
+    (
+        "/help/reference/managed-files",
+        "docs/advanced/hooks.md#formats-of-managed-files",
     ),
 ];
 const PICTURE_TYPES: [(&str, &str); 3] = [

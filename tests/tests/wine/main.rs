@@ -1,4 +1,4 @@
-//! Tests of the Windows programs under wine. `docs/reference/tested-on-windows.md` says what wine
+//! Tests of the Windows programs under wine. `docs/dev/tested-on-windows.md` says what wine
 //! cannot show.
 
 mod backup;

@@ -14,7 +14,7 @@ pub fn of_problem(kind: &str) -> &'static str {
         NotJoined => "docs/tasks/add-a-node.md",
         FrontendFull => "docs/outages/cannot-print.md#a-service-is-at-its-connection-limit",
         TimingChange => "docs/tasks/change-the-timing.md",
-        OwnerPauses => "docs/concepts/timing.md#if-your-machines-pause-for-longer",
+        OwnerPauses => "docs/tasks/change-the-timing.md#if-your-machines-pause-for-longer",
         AlertsHeld => "docs/reference/alerts.md#when-alerts-are-sent",
     }
 }

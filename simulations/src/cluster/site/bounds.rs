@@ -50,7 +50,7 @@ impl Setup {
     pub(super) fn bound(&self, cause: Cause) -> u64 {
         let by_timing = |lan, wan| if self.timing == Timing::Lan { lan } else { wan };
         match cause {
-            // docs/concepts/timing.md.
+            // docs/tasks/change-the-timing.md.
             Cause::Failover => by_timing(300, 2000),
             Cause::Takeover => by_timing(3000, 6000),
             Cause::SlowElection => 12_000,
