@@ -52,6 +52,8 @@ pub enum Input {
     Duration {
         max_days: u64,
     },
+    /// A duration that may be 0.
+    Delay,
     /// Values with their labels.
     Choice(Vec<(String, String)>),
     /// A list, with some possible elements and their labels.
@@ -96,6 +98,7 @@ impl Input {
                     )),
                 }
             }
+            Input::Delay => parse_duration(text).err().map(|error| error.to_string()),
             Input::Choice(options) if options.iter().all(|(value, _)| value != text) => {
                 Some(one_of(options.iter().map(|(value, _)| value.as_str())))
             }

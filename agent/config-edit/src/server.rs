@@ -8,7 +8,7 @@ use toml_edit::Item;
 
 /// Fields with their keys. A server has exactly one location.
 const LOCATIONS: [(&str, &str); 3] = [("node", "node"), ("host", "address"), ("label", "label")];
-const OPTIONS: [&str; 4] = ["port", "weight", "backup", "backup_server"];
+const OPTIONS: [&str; 5] = ["port", "weight", "warmup", "backup", "backup_server"];
 
 /// How a `[[backend.server]]` defines a server.
 enum Origin {
@@ -125,6 +125,13 @@ fn fields(draft: &Draft, backend: usize, server: &Item) -> Vec<Field> {
                 if_empty("weight", "1")
             ))
             .keys(&["backend.server.weight"]),
+        Field::new("warmup", "Warm-up", Input::Delay)
+            .value(tree::text(server, "warmup"))
+            .help(format!(
+                "How long a restarted server waits for its application after its checks pass, such as 90s. {}",
+                if_empty("warmup", "0s")
+            ))
+            .keys(&["backend.server.warmup"]),
         Field::new("backup", "Backup server", Input::Flag)
             .value(if backup.and_then(Item::as_bool) == Some(true) {
                 "1"

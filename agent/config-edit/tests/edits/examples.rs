@@ -638,3 +638,15 @@ fn the_form_of_a_new_service_names_the_hooks_that_the_cluster_lacks() {
     let after_setup = suite.write_by_label(&[address]).unwrap();
     assert_eq!(notes("paragon-management", &after_setup), "");
 }
+
+#[test]
+fn a_warm_up_replaces_the_default_and_needs_a_unit() {
+    let text = "[[backend]]\nname = 'b'\ndefault_server = { warmup = '2m' }\n[[backend.server]]\nname = 's'\nnode = 'node-1'\nwarmup = '1s'\n";
+    let job = change_server("b", "s");
+    for (input, seconds) in [("90s", 90), ("0", 0), ("", 120)] {
+        let edited = edit(text, &job, &[("warmup", input)]).unwrap();
+        let warmup = config(&edited.text).backends[0].servers[0].warmup;
+        assert_eq!(warmup.as_secs(), seconds);
+    }
+    assert!(edit(text, &job, &[("warmup", "90")]).is_err());
+}
