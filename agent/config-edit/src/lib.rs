@@ -36,7 +36,7 @@ pub use channel::{
 pub use directory::GroupSids;
 pub use draft::Members;
 pub use form::{EditError, EditForm, Field, Input, Place, Values};
-pub use lines::{changed_lines, diff_lines};
+pub use lines::{changed_lines, diff_lines, with_endings_of};
 pub use setting::{SPLIT_BRAIN_RISK, Setting, TimingStep, policy_label, timing_label};
 pub use template::BLANK_PROFILE;
 

@@ -135,7 +135,7 @@ pub fn changed_lines(old: &str, new: &str) -> Vec<(char, String)> {
 }
 
 /// Gives the lines of `new` the endings that they have in `old`, and added lines the usual ending.
-pub(crate) fn with_endings_of(old: &str, new: &str) -> String {
+pub fn with_endings_of(old: &str, new: &str) -> String {
     let is_crlf = old.matches("\r\n").count() * 2 > old.matches('\n').count();
     let usual = if is_crlf { "\r\n" } else { "\n" };
     let (mut text, mut originals) = (String::new(), old.split_inclusive('\n'));

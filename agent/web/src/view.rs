@@ -17,6 +17,7 @@ pub mod devices;
 pub mod directory;
 pub mod drill;
 pub mod edit;
+pub mod editor;
 mod events;
 pub mod fields;
 mod graph;
@@ -72,8 +73,11 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::LazyLock;
 
 pub const STYLE: &str = include_str!("../assets/page.css");
-/// The script that advances ages and applies live updates.
-pub const SCRIPT: &str = include_str!("../assets/page.js");
+/// The script that advances ages, applies live updates and runs the text editor.
+pub const SCRIPT: &str = concat!(
+    include_str!("../assets/page.js"),
+    include_str!("../assets/editor.js")
+);
 pub const ICON: &str = include_str!("../assets/icon.svg");
 /// The query of the asset URLs. Browsers cache assets for good, so it changes with their content.
 static ASSETS: LazyLock<String> = LazyLock::new(|| {

@@ -38,6 +38,12 @@ async fn retained(request: &PageRequest<'_>) -> Result<Vec<ConfigVersion>, Statu
         .versions)
 }
 
+/// The active version with its text.
+pub async fn active(request: &PageRequest<'_>) -> Result<ConfigVersion, Status> {
+    let versions = retained(request).await?;
+    stored(request, versions.first().ok_or_else(unknown)?.version).await
+}
+
 fn wanted(request: &PageRequest<'_>) -> Result<u64, Status> {
     request.parts[0]
         .parse()
@@ -84,12 +90,8 @@ async fn review(
     refusal: Option<String>,
 ) -> Result<HttpResponse, Status> {
     let ConfigVersion { version, text, .. } = stored(request, wanted(request)?).await?;
-    let newest = retained(request)
-        .await?
-        .first()
-        .ok_or_else(unknown)?
-        .version;
-    let active = stored(request, newest).await?;
+    let active = active(request).await?;
+    let newest = active.version;
     let change = ApplyRequest {
         text: text.clone(),
         file: format!("version {version}"),

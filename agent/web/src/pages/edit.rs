@@ -3,6 +3,7 @@
 mod directory;
 mod held;
 mod state;
+mod text;
 
 use super::configuration;
 use crate::form::{Form, encoded};
@@ -29,6 +30,9 @@ use tonic::{Code, Status};
 pub async fn show(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
     if request.parts[0] == "applied" {
         return confirmation(request);
+    }
+    if request.parts[0] == "text" {
+        return text::show(request).await;
     }
     if request.parts[0] == "service"
         && ["name", "profile"]
@@ -70,6 +74,9 @@ fn confirmation(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
 }
 
 pub async fn submit(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
+    if request.parts[0] == "text" {
+        return text::submit(request).await;
+    }
     let mut edit = Edit::new(request, state::with_ticked(&held::conceal(request)?))?;
     match edit.submit().await {
         Err(error) if !is_access_denied(&error) => Ok(response::page(

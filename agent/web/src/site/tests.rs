@@ -1,5 +1,6 @@
 //! Tests the permissions of each route, the CSRF checks and the rendered pages.
 
+mod editor;
 mod help;
 mod restart;
 mod schedule;

@@ -12,7 +12,8 @@ pub fn versions(frame: Frame<'_>, all: &[ConfigVersion]) -> Markup {
         h1 { "Configuration" }
         p.lead {
             "Each change creates a version. The pages " a href="/" { "Services" } ", " a href="/alerts" { "Alerts" } " and " a href="/settings" { "Settings" }
-            " have forms for the common settings, and " code { "ha-cli config edit" } " changes all others."
+            " have forms for the common settings."
+            @if allows(frame, Access::Admin) { " For all others, " a href=(super::editor::URL) { "edit cluster.toml" } "." }
         }
         table.plain.stack.versions {
             thead { tr { @for name in ["Version", "Applied", "User", "Changes", "State"] { th scope="col" { (name) } } } }

@@ -36,7 +36,13 @@ pub fn allows(frame: Frame<'_>, role: Access) -> bool {
 }
 
 impl EditPage<'_> {
-    fn render(&self, title: &str, visible: &[&str], body: Markup, buttons: Markup) -> Markup {
+    pub(super) fn render(
+        &self,
+        title: &str,
+        visible: &[&str],
+        body: Markup,
+        buttons: Markup,
+    ) -> Markup {
         let is_shown = |name| ["token", "step"].contains(&name) || visible.contains(&name);
         let main = html! {
             form.ask.edit method="post" action=(self.action) {

@@ -1,7 +1,7 @@
 //! The Settings page.
 
 use super::edit::{allows, sentence};
-use super::{Frame, certificate, directory, page, prose};
+use super::{Frame, certificate, directory, editor, page, prose};
 use crate::form::encoded;
 use ha_config_edit::{SPLIT_BRAIN_RISK, interval_label, policy_label, timing_label};
 use ha_core::base::time::format_duration;
@@ -11,12 +11,18 @@ use ha_core::state::trust::Access;
 use ha_proto::control::{StatusReply, WebUiStatusReply};
 use maud::{Markup, html};
 
-const LINKS: [(&str, &str, &str, Access); 3] = [
+const LINKS: [(&str, &str, &str, Access); 4] = [
     (
         "/configuration",
         "Configuration",
         "Versions, differences and rollback",
         Access::Viewer,
+    ),
+    (
+        editor::URL,
+        editor::TITLE,
+        "Settings that have no form",
+        Access::Admin,
     ),
     (
         "/users",

@@ -65,7 +65,7 @@ fn the_daily_changes_need_no_toml() {
 }
 
 /// The active version and its text.
-fn active(cluster: &Cluster) -> (u64, String) {
+pub(super) fn active(cluster: &Cluster) -> (u64, String) {
     let shown = wait::until("the configuration", SOON, || {
         cluster.cli_json(&["config", "show"])
     });
@@ -92,7 +92,7 @@ fn cli(cluster: &Cluster, line: &str, input: &str, editor: &str) -> Finished {
 }
 
 #[track_caller]
-fn change(cluster: &Cluster, line: &str) -> String {
+pub(super) fn change(cluster: &Cluster, line: &str) -> String {
     cli(cluster, &format!("{line} --yes"), "", "")
         .ok()
         .expect(line)

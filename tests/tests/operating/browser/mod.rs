@@ -3,6 +3,7 @@
 mod demo;
 mod directory;
 mod editing;
+mod editor;
 mod joining;
 mod outage;
 mod patching;
