@@ -1,5 +1,6 @@
 //! The manual that is built into the agent.
 
+pub mod contents;
 pub mod search;
 pub mod topics;
 
@@ -19,6 +20,21 @@ pub struct Section {
     pub anchor: &'static str,
     pub heading: &'static str,
     pub text: &'static str,
+}
+
+/// A link on a page. Both fields are HTML.
+pub struct Link {
+    pub url: &'static str,
+    pub label: &'static str,
+}
+
+/// Needs no HTML parser, because `ha-manual` writes every link in one form and escapes all text.
+fn links(html: &'static str) -> impl Iterator<Item = Link> {
+    html.split("<a href=\"").skip(1).filter_map(|rest| {
+        let (url, rest) = rest.split_once("\">")?;
+        let (label, _) = rest.split_once("</a>")?;
+        Some(Link { url, label })
+    })
 }
 
 fn sections(page_text: &'static str) -> impl Iterator<Item = Section> {

@@ -1,6 +1,7 @@
 //! Searches the manual. Each search reads all of it, so that an idle agent holds no index.
 
-use super::{INDEX, Manual, Section, sections, title};
+use super::{INDEX, Manual, Section, links, sections, title};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The characters and the words of a query that count.
 pub const QUERY_MAX: usize = 100;
@@ -22,14 +23,44 @@ const REWORDINGS: [(&str, &str); 7] = [
     ("nobody can", "cannot"),
     ("windows update", "patch"),
 ];
+/// A word that users type, and the manual's term for one of its meanings. Both are searched.
+const SYNONYMS: [(&str, &str); 4] = [
+    ("login", "sign"),
+    ("stuck", "hung"),
+    ("test", "drill"),
+    ("update", "upgrade"),
+];
+const SYNONYM_WEIGHT: f32 = 0.5;
 const ENDINGS: [&str; 5] = ["ing", "ed", "es", "s", "e"];
 /// No stem is cut shorter than this.
 const SHORT_STEM: usize = 3;
 /// BM25's k1: the weighted count at which a word earns half of its highest score.
 const SATURATION: f32 = 16.0;
+/// The least weight of a word. "Agent" and "server" are on most pages, but matter in a title.
+const IDF_MIN: f32 = 0.7;
 
-/// The beginnings of the words to find, in lower case.
-pub struct Query(Vec<String>);
+pub struct Query(Vec<Term>);
+
+/// The beginning of a word to find and that of its synonym, in lower case.
+struct Term {
+    stem: String,
+    synonym: Option<String>,
+}
+
+impl Term {
+    fn new(typed: String) -> Term {
+        let pair = SYNONYMS.iter().find(|(word, _)| stem(word) == typed);
+        Term {
+            stem: typed,
+            synonym: pair.map(|(_, written)| stem(written)),
+        }
+    }
+
+    fn count(&self, text: &str) -> f32 {
+        let synonyms = self.synonym.as_ref().map_or(0.0, |stem| count(stem, text));
+        count(&self.stem, text) + SYNONYM_WEIGHT * synonyms
+    }
+}
 
 /// The section of a page that fits a query best.
 pub struct Hit {
@@ -54,22 +85,27 @@ impl Query {
         }
         stems.sort();
         stems.dedup();
-        Query(stems)
+        Query(stems.into_iter().map(Term::new).collect())
     }
 
     /// The number of the query's words that occur in `text`.
     pub fn words_in(&self, text: &str) -> usize {
-        self.0.iter().filter(|stem| count(stem, text) > 0.0).count()
+        self.0.iter().filter(|term| term.count(text) > 0.0).count()
     }
 
     /// The pages that fit the query, the best by BM25F first and the developers' last.
     pub fn search(&self, manual: Manual) -> Vec<Hit> {
         let pages = Vec::from_iter(manual.pages.iter().filter(|(url, ..)| *url != INDEX));
         let mut scores = vec![0.0_f32; pages.len()];
-        for stem in &self.0 {
-            let counts = Vec::from_iter(pages.iter().map(|(url, _, text)| weigh(stem, url, text)));
+        let labels = link_labels(manual);
+        for term in &self.0 {
+            let counts = Vec::from_iter(
+                pages
+                    .iter()
+                    .map(|(url, _, text)| weigh(term, url, text, &labels)),
+            );
             let matching = counts.iter().filter(|count| **count > 0.0).count();
-            let idf = ((pages.len() as f32 + 1.0) / (matching as f32 + 0.5)).ln();
+            let idf = IDF_MIN + ((pages.len() as f32 + 1.0) / (matching as f32 + 0.5)).ln();
             for (score, count) in scores.iter_mut().zip(counts) {
                 *score += idf * count / (count + SATURATION);
             }
@@ -78,8 +114,8 @@ impl Query {
         ranked.retain(|(_, score)| *score > 0.0);
         // Most readers want to know what to do.
         for ((url, ..), score) in &mut ranked {
-            if matches!(directory(url), "tasks" | "outages") {
-                *score *= 1.2;
+            if matches!(directory(url), "tasks" | "outages" | "start") {
+                *score *= 1.4;
             }
         }
         ranked.sort_by(|(_, a), (_, b)| b.total_cmp(a));
@@ -127,17 +163,35 @@ pub fn directory(url: &str) -> &str {
     url.split('/').nth(2).unwrap_or_default()
 }
 
-/// Counts `stem` on a page, with more weight in its names, its introduction and its headings.
-fn weigh(stem: &str, url: &str, text: &'static str) -> f32 {
+/// The labels of the links to each page, which describe it in other words than its own.
+type LinkLabels = BTreeMap<&'static str, BTreeSet<String>>;
+
+fn link_labels(manual: Manual) -> LinkLabels {
+    let mut labels = LinkLabels::new();
+    // The link on a moved page says nothing about its target.
+    let pages = manual.pages.iter().filter(|(.., text)| !text.is_empty());
+    for link in pages.flat_map(|(_, html, _)| links(html)) {
+        let target = link.url.split('#').next().unwrap_or_default();
+        let label = link.label.to_ascii_lowercase();
+        labels.entry(target).or_default().insert(label);
+    }
+    labels
+}
+
+/// Counts `term` on a page, with more weight in its names, its introduction, its headings and the
+/// links to it.
+fn weigh(term: &Term, url: &str, text: &'static str, labels: &LinkLabels) -> f32 {
     let file_name = url.rsplit('/').next().unwrap_or_default();
-    let in_names = count(stem, title(text)) + count(stem, file_name);
-    let mut in_texts = sections(text).map(|s| count(stem, s.text));
+    let in_names = term.count(title(text)) + term.count(file_name);
+    let incoming = labels.get(url).into_iter().flatten();
+    let in_links: f32 = incoming.map(|label| term.count(label)).sum();
+    let mut in_texts = sections(text).map(|s| term.count(s.text));
     let in_intro = in_texts.next().unwrap_or_default();
-    let in_headings: f32 = sections(text).skip(1).map(|s| count(stem, s.heading)).sum();
+    let in_headings: f32 = sections(text).skip(1).map(|s| term.count(s.heading)).sum();
     let in_body = 3.0 * in_headings + in_intro + in_texts.sum::<f32>();
     // A long page needs more repetitions. A typical page has about 4300 bytes.
     let length = 0.5 + 0.5 * text.len() as f32 / 4300.0;
-    32.0 * in_names + 2.0 * in_intro + in_body / length
+    32.0 * in_names + 4.0 * in_links + 2.0 * in_intro + in_body / length
 }
 
 fn count(stem: &str, text: &str) -> f32 {
@@ -149,10 +203,16 @@ fn count(stem: &str, text: &str) -> f32 {
 /// Removes an English ending, so that "patching" finds "patch" and "patches".
 fn stem(word: &str) -> String {
     let mut stems = ENDINGS.iter().filter_map(|end| word.strip_suffix(end));
-    stems
-        .find(|stem| stem.len() >= SHORT_STEM)
-        .unwrap_or(word)
-        .to_owned()
+    let Some(stem) = stems.find(|stem| stem.len() >= SHORT_STEM) else {
+        return word.to_owned();
+    };
+    // "Stopped" must find "stop". A short stem keeps both letters, or "setting" would find "set".
+    let is_verb = word.ends_with("ed") || word.ends_with("ing");
+    let is_doubled = matches!(stem.as_bytes(), [.., a, b] if a == b && b.is_ascii_alphabetic());
+    if is_verb && is_doubled && stem.len() > SHORT_STEM + 1 {
+        return stem[..stem.len() - 1].to_owned();
+    }
+    stem.to_owned()
 }
 
 /// Whether the `stem` that was found at `at` begins a word. Only an ending may follow a short stem,

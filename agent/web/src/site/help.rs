@@ -35,7 +35,8 @@ impl Site {
                     ..Frame::default()
                 },
             };
-            response::page(status, help::help(frame, &typed, &content))
+            let navigation = help::navigation(manual, path);
+            response::page(status, help::help(frame, &typed, &content, &navigation))
         };
         if !typed.is_empty() {
             let query = Query::new(&typed);

@@ -1,12 +1,14 @@
 //! The pages of the manual, and the results of a search in it.
 
 use super::{Frame, page};
+use crate::manual::contents::{Chapter, chapters};
 use crate::manual::search::{QUERY_MAX, Query, directory};
 use crate::manual::{INDEX, Manual};
-use maud::{Markup, html};
+use maud::{Markup, PreEscaped, html};
 
-/// Puts the link to the index and the search form above `content`.
-pub fn help(frame: Frame<'_>, query: &str, content: &Markup) -> Markup {
+/// Puts the link to the index and the search form above `content`. The navigation comes last, so
+/// that a phone and a screen reader begin with the page.
+pub fn help(frame: Frame<'_>, query: &str, content: &Markup, navigation: &Markup) -> Markup {
     let main = html! {
         div.manual {
             form role="search" action=(INDEX) {
@@ -16,9 +18,33 @@ pub fn help(frame: Frame<'_>, query: &str, content: &Markup) -> Markup {
                 button { "Search" }
             }
             article { (content) }
+            (navigation)
         }
     };
     page(frame, main)
+}
+
+/// The table of contents, opened at the page `current`.
+pub fn navigation(manual: Manual, current: &str) -> Markup {
+    html! {
+        nav aria-label="Manual" { (chapter_list(&chapters(manual), current)) }
+    }
+}
+
+fn chapter_list(chapters: &[Chapter], current: &str) -> Markup {
+    html! {
+        @for chapter in chapters {
+            details open[chapter.contains(current)] {
+                summary { (PreEscaped(chapter.heading)) }
+                @for entry in &chapter.entries {
+                    a href=(PreEscaped(entry.url)) aria-current=[(entry.url == current).then_some("page")] {
+                        (PreEscaped(entry.label))
+                    }
+                }
+                (chapter_list(&chapter.subchapters, current))
+            }
+        }
+    }
 }
 
 pub fn results(manual: Manual, query: &Query) -> Markup {

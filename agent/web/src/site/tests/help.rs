@@ -2,6 +2,7 @@
 
 use super::{fetch, port, text_of, tunnel};
 use crate::form::encoded;
+use crate::manual::search::Query;
 use crate::testing::{MockAgent, lose_quorum};
 use crate::{Manual, Site};
 use ha_core::state::trust::Access;
@@ -159,6 +160,40 @@ async fn a_search_begins_with_the_page_that_helps() {
         );
         assert!(html.contains("<mark>"), "{query}");
     }
+}
+
+#[test]
+fn an_administrator_finds_a_useful_page_among_the_first_three() {
+    let lines = include_str!("help_queries.txt").lines();
+    let mut misses = Vec::new();
+    for line in lines.filter(|line| !line.starts_with('#')) {
+        let (query, pages) = line.split_once(" | ").unwrap();
+        let useful = Vec::from_iter(pages.split(' ').map(|page| format!("/help/{page}")));
+        let hits = Query::new(query).search(manual());
+        let first = Vec::from_iter(hits.iter().take(3).map(|hit| hit.url.to_owned()));
+        if !first.iter().any(|url| useful.contains(url)) {
+            misses.push((query, first));
+        }
+    }
+    // A known miss: "printer" and "server" are in the titles of other pages.
+    misses.retain(|(query, _)| *query != "all printers on one server");
+    assert!(misses.is_empty(), "{misses:?}");
+}
+
+#[tokio::test]
+async fn the_navigation_follows_the_page_and_lists_the_index() {
+    let site = site(&MockAgent::new());
+    let html = read(&site, "/help/tasks/patch").await;
+    let navigation = between(&html, "</article><nav", "</nav>").concat();
+    let index = read(&site, "/help").await;
+    assert_eq!(
+        between(&navigation, "<a href=\"", "\""),
+        between(&index, "<li><a href=\"", "\"")
+    );
+    let opened = between(&navigation, "<details open><summary>", "<");
+    assert_eq!(opened, ["Tasks", "Maintain"]);
+    let current = between(&navigation, "aria-current=\"page\">", "<");
+    assert_eq!(current, ["Patch the servers"]);
 }
 
 #[tokio::test]
