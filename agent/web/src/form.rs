@@ -1,5 +1,7 @@
 //! Decodes form bodies and query strings.
 
+/// The maximum size of a request body, in bytes.
+pub const BODY_MAX: usize = 64 << 10;
 /// The maximum number of fields in a form. Further fields are ignored.
 const VALUES_MAX: usize = 64;
 

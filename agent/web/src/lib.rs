@@ -43,6 +43,7 @@ mod traffic_samples;
 mod view;
 
 pub use connections::{CONNECTIONS_MAX, ConnectionCounts};
+pub use form::BODY_MAX;
 pub use ha_admin_client::bundle::this_agent;
 pub use host::{
     ClientFactory, DirectoryTest, DirectoryTestError, DirectoryTestResult, Host, WebUser,
@@ -50,8 +51,8 @@ pub use host::{
 pub use manual::Manual;
 pub use response::{Body, HttpResponse};
 pub use server::{
-    BODY_MAX, ByteStream, HEADERS_MAX, Listener, ListenerOptions, READ_TIMEOUT, TlsHandshake,
-    WRITE_TIMEOUT, serve,
+    ByteStream, HEADERS_MAX, Listener, ListenerOptions, READ_TIMEOUT, TlsHandshake, WRITE_TIMEOUT,
+    serve,
 };
 pub use sign_in::{LINK_TTL, SESSION_TTL, SIGN_IN_FAILURE_WINDOW, SIGN_IN_FAILURES_MAX};
 pub use site::{Ingress, Site};

@@ -5,6 +5,7 @@
 //! ```
 
 use crate::connections::{ConnectionCounts, Permit};
+use crate::form::BODY_MAX;
 use crate::response::{self, HttpResponse};
 use crate::site::{Ingress, Site};
 use bytes::Bytes;
@@ -36,8 +37,6 @@ use tokio::time::{Sleep, sleep, timeout};
 pub const READ_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum size of the request headers, in bytes.
 pub const HEADERS_MAX: usize = 16 << 10;
-/// The maximum size of a request body, in bytes.
-pub const BODY_MAX: usize = 64 << 10;
 /// How long a write may block before the connection is closed.
 pub const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The pause after a failed `accept`, which usually means that file descriptors ran out.

@@ -2,7 +2,7 @@
 
 use super::edit::{EditPage, diff, sentence};
 use super::prose;
-use crate::server::BODY_MAX;
+use crate::form::BODY_MAX;
 use ha_proto::control::{ConfigProblem, ConfigVersion};
 use maud::{Markup, html};
 
@@ -42,13 +42,13 @@ pub fn editor(page: &EditPage<'_>, feedback: Feedback<'_>) -> Markup {
     let body = html! {
         @match feedback {
             Feedback::None => {}
-            Feedback::Failure(why) => { p.note.bad role="alert" { (prose(&sentence(why))) } }
+            Feedback::Failure(why) => { p.note.bad.refusal role="alert" { (prose(&sentence(why))) } }
             Feedback::Problems(all) => { @for one in all { (problem(one, text)) } }
             Feedback::Outdated(now, lines) => {
                 p.note.bad role="alert" {
                     "The configuration changed while you were editing: " (now.by) " applied "
                     a href={ "/configuration/" (now.version) } target="_blank" { "version " (now.version) }
-                    ". Your text is kept. Copy that change into it, or applying your text will undo the change."
+                    ". Your text is kept. Make the same change in it, or applying your text will undo the change."
                 }
                 @if let Some(lines) = lines { (diff(lines)) }
             }
@@ -77,7 +77,7 @@ fn problem(problem: &ConfigProblem, text: &str) -> Markup {
     let index = (problem.line as usize).checked_sub(1);
     let line = index.and_then(|index| text.split('\n').nth(index));
     html! {
-        p.note.bad role="alert" {
+        p.note.bad.refusal role="alert" {
             @if line.is_some() { a href="#field-text" data-line=(problem.line) { "Line " (problem.line) } ": " }
             @if !problem.key.is_empty() { code { (problem.key) } ": " }
             (prose(&format!("found {}; {}.", problem.found, problem.remedy)))
