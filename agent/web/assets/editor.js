@@ -11,6 +11,7 @@
   const create = (tag, properties) => Object.assign(document.createElement(tag), properties);
   const original = form.elements.text.value;
   let isLeaving = false;
+  let editor = form;
 
   const numberLines = marked => {
     const numbers = form.querySelector('#line-numbers');
@@ -31,10 +32,11 @@
   };
   const prepare = () => {
     if (!area()) return;
+    editor = form;
     const marked = [...form.querySelectorAll('[data-line]')].map(link => Number(link.dataset.line));
     numberLines(marked);
-    area().addEventListener('input', () => numberLines([]));
-    area().addEventListener('scroll', ({ target }) => { target.previousElementSibling.scrollTop = target.scrollTop; });
+    area().oninput = () => numberLines([]);
+    area().onscroll = ({ target }) => { target.previousElementSibling.scrollTop = target.scrollTop; };
     if (marked.length) goToLine(marked[0]);
   };
   const report = (...parts) => {
@@ -53,6 +55,12 @@
     scrollTo(0, 0);
     prepare();
   };
+  // This needs no request, so the text can be copied even if the node has failed.
+  const returnToEditor = () => {
+    editor.querySelectorAll('#not-sent, .refusal, #line-numbers > *').forEach(old => old.remove());
+    editor.inert = false;
+    show(editor);
+  };
 
   const request = async options => {
     const answer = await fetch(PATH, { ...options, headers: { accept: 'text/html' }, signal: AbortSignal.timeout(ANSWER_MS) });
@@ -65,7 +73,7 @@
     const current = await request();
     if ([401, 403].includes(current.answer.status)) {
       const link = create('a', { href: '/sign-in', target: '_blank', textContent: 'Sign in as an admin in a new tab' });
-      return report('Your session has ended. Your text is kept. ', link, ', then try again here.');
+      return report('Your session has ended, or you are no longer an admin. Your text is kept. ', link, ', then try again here.');
     }
     body.set('token', current.page.querySelector('[name=token]')?.value ?? body.get('token'));
     const { answer, page } = await request({ method: 'POST', body });
@@ -76,6 +84,7 @@
   };
   const submit = async step => {
     if (form.inert) return;
+    if (step === 'back') return returnToEditor();
     const body = new URLSearchParams(new FormData(form));
     body.set('step', step);
     const size = String(new URLSearchParams({ text: body.get('text') })).length;
@@ -92,6 +101,11 @@
     submit(event.submitter.value);
   });
   addEventListener('click', event => {
+    // A jump to an anchor fires popstate, which would leave the review.
+    if (!area() && event.target.matches('a[href^="#"]')) {
+      event.preventDefault();
+      return form.querySelector('summary, button').focus();
+    }
     if (!event.target.dataset.line) return;
     event.preventDefault();
     goToLine(Number(event.target.dataset.line));

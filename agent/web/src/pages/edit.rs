@@ -238,6 +238,11 @@ impl<'a> Edit<'a> {
     fn values(&self, form: &EditForm) -> Result<Values, Vec<EditError>> {
         let (mut values, mut lost) = (Values::new(), Vec::new());
         for field in &form.fields {
+            // The form of an older node lacks the warm-up, which must then keep its value.
+            let is_sent = self.state.iter().any(|(name, _)| name == field.name);
+            if field.input == Input::Delay && !is_sent {
+                continue;
+            }
             let value = match self.state.get(held::field(field.name)) {
                 key if field.input == Input::Secret && !key.is_empty() => {
                     held::get(self.request, key)

@@ -24,7 +24,7 @@ fn a_draft_survives_until_it_is_applied() {
     let original = active(&cluster).1;
     assert_eq!(ui.value("text"), original);
     let draft = format!(
-        "\n{original}\n# </textarea>{HOSTILE}\n[[backend]]\nname = 'spare'\n[[backend.server]]\nname = 'one'\nnode = 'node-1'\nweight = 7\n"
+        "\n{original}\n# </textarea>{HOSTILE}\n[[backend]]\nname = 'spare'\n[[backend.server]]\nname = 'one'\nnode = 'node-1'\nwarmup = '7s'\nweight = 7\n"
     );
     let submit = |css: &str, words: &str| {
         let typed = ui.value("text");
@@ -56,6 +56,7 @@ fn a_draft_survives_until_it_is_applied() {
     submit("[role=alert] ~ pre.changed", "5099");
     ui.inspect("editor-conflict");
     submit("#changes", "Remove service other");
+    ui.wait_for("main", "was applied while you were editing");
     let kept =
         ui.run("return JSON.stringify([location, history.state, localStorage, sessionStorage])");
     assert!(!kept.to_string().contains("spare"), "{kept}");
@@ -64,6 +65,13 @@ fn a_draft_survives_until_it_is_applied() {
     ui.run("addEventListener('submit', event => event.stopPropagation(), true)");
     ui.submit(&[]);
     assert_eq!(active(&cluster).1, draft);
+
+    // The form of release 0.6.0 has no warm-up.
+    ui.visit("/edit/server?backend=spare&name=one");
+    assert_eq!(ui.value("warmup"), "7s");
+    ui.run("document.querySelector('[name=warmup]').remove()");
+    ui.submit(&[]);
+    ui.wait_for("#changes", "This changes nothing");
 
     ui.visit("/edit/text");
     assert_eq!(ui.value("text"), draft);

@@ -15,6 +15,9 @@ use ha_proto::control::{ApplyRequest, ConfigVersion};
 use http::StatusCode;
 use tonic::{Code, Status};
 
+/// The field with the version that somebody else applied while the draft was open.
+const OVERTAKEN_BY: &str = "overtaken_by";
+
 pub async fn show(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
     if !allows(request.caller.frame(TITLE, ""), Access::Admin) {
         return Err(Status::permission_denied(
@@ -120,6 +123,11 @@ impl Draft<'_> {
             let why = "Comments and layout are stored only together with a changed setting.";
             reply.warnings.push(why.to_owned());
         }
+        if let Ok(other) = self.state.get(OVERTAKEN_BY).parse::<u64>() {
+            reply.warnings.push(format!(
+                "Version {other} was applied while you were editing. Check that the changes below do not undo it."
+            ));
+        }
         self.state.set("id", self.request.new_id()?);
         let review = Review {
             title: TITLE,
@@ -139,6 +147,7 @@ impl Draft<'_> {
         let text = now.text.clone();
         let lines = offload(move || before.map(|old| changed_lines(&old.text, &text))).await?;
         self.state.set("version", now.version.to_string());
+        self.state.set(OVERTAKEN_BY, now.version.to_string());
         let feedback = Feedback::Outdated(&now, lines.as_deref());
         Ok(self.editor(StatusCode::CONFLICT, feedback))
     }
