@@ -25,7 +25,8 @@ pub(super) async fn relapse(site: &Site, node: usize) {
     site.suffer(node, Trouble::ApplicationStopped, LASTS).await;
 }
 
-/// Unannounced reboots use up the rate limit, and then the application stops twice.
+/// Unannounced reboots use up the rate limit. The application then stops twice, and once on another
+/// machine.
 pub(super) async fn fail_after_reboots(site: &Site, node: usize) {
     for _ in 0..6 {
         reboot(site, node, 25_000, 0).await;
@@ -34,4 +35,7 @@ pub(super) async fn fail_after_reboots(site: &Site, node: usize) {
     site.suffer(node, Trouble::ApplicationStopped, LASTS).await;
     world_ms(40_000).await;
     site.suffer(node, Trouble::ApplicationStopped, LASTS).await;
+    world_ms(site.setup.aftermath() + site.setup.warmup(0)).await;
+    let other = 1 + node % site.universe.size();
+    site.suffer(other, Trouble::ApplicationStopped, LASTS).await;
 }

@@ -216,6 +216,11 @@ impl<'a> Editor<'a> {
             .filter(|loss| loss.covers(&event.event, self.m))
     }
 
+    fn was_left_open(&self, cause: &ConditionKey) -> bool {
+        self.quorum_loss
+            .is_some_and(|loss| loss.left_open.contains(cause))
+    }
+
     /// The position of the open alert that has a condition.
     fn alert_with(&self, key: &ConditionKey) -> Option<usize> {
         self.alerts
@@ -288,6 +293,7 @@ impl<'a> Editor<'a> {
                 self.alerts[at].cause = cause;
                 self.alerts[at].conditions.insert(key, event.event.seq);
             }
+            None if is_repetition && self.was_left_open(&cause) => self.open_alert(&problem),
             None if is_repetition => self.open_silently(&problem),
             None => self.announce(&problem, event.severity),
         }
@@ -436,7 +442,8 @@ impl<'a> Editor<'a> {
     fn end_unannounced(&mut self, key: ConditionKey, event: &Outgoing) {
         let episode = self.history.latest(&key);
         let is_back_with_node = matches!(event.event.what, EventKind::ServerWentDown { .. })
-            && self.loss_behind(event).is_some();
+            && self.loss_behind(event).is_some()
+            && !self.was_left_open(&key);
         let predates_channel = episode.is_some_and(|e| e.predates_channel);
         if !is_back_with_node && !predates_channel {
             let headline = match &key {

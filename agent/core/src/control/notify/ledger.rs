@@ -136,6 +136,7 @@ impl Ledger {
             self.local = bounded(alerts);
             if let Some(loss) = &mut self.quorum_loss {
                 loss.on_delivered(&attempt.events);
+                loss.left_open = briefing.remaining.iter().map(|p| p.cause.clone()).collect();
             }
             return;
         }

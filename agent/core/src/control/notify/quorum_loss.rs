@@ -27,6 +27,8 @@ pub(super) struct QuorumLoss {
     restored_at: Option<Timestamp>,
     /// The conditions that the channel has received from this node, except for ended outages.
     delivered: BTreeSet<ConditionKey>,
+    /// The problems that this node's latest message lists as still open. Their ends are news.
+    pub(super) left_open: BTreeSet<ConditionKey>,
 }
 
 impl QuorumLoss {
@@ -39,6 +41,7 @@ impl QuorumLoss {
                 last_event: m.facts.events.last_seq(),
                 restored_at: None,
                 delivered: BTreeSet::new(),
+                left_open: BTreeSet::new(),
             });
         } else if alert.ends().is_some_and(is_quorum) {
             // If a follower becomes the leader later, that is a failover of its own.
