@@ -8,6 +8,7 @@ use ha_core::base::time::Timestamp;
 use ha_core::control::conditions::ConditionKind::Advisory;
 use ha_core::control::conditions::no_redundancy;
 use ha_core::control::problem::{ProblemKind, Symptom};
+use ha_core::control::routed_arp;
 use ha_core::routing::proxy_stats::ProxyCounters;
 use ha_core::state::events::EventKind;
 use ha_core::state::stored_text::reword;
@@ -25,6 +26,7 @@ const FEW: u64 = 50;
 pub const CONFLICT_EVENT: &str = "claim";
 /// How long a conflict stays among the warnings.
 const CONFLICT_FOR: Duration = Duration::from_secs(600);
+const _: () = assert!(CONFLICT_FOR.as_secs() > routed_arp::WARNING_INTERVAL.as_secs());
 
 /// The advisories that have a card of their own.
 pub(super) fn explained_advisories(facts: &Facts, snapshot: &ControllerStatus) -> Vec<Symptom> {

@@ -24,7 +24,7 @@ pub use crate::state::direct::direct_problem;
 pub use crate::state::events::condition::ConditionKind;
 pub use nodes::node_conditions;
 pub use survivors::serving_without_quorum;
-pub(crate) use tracker::RESTART;
+pub(crate) use tracker::{CONFIRMED, RESTART};
 pub use tracker::{Change, Tracker, Viewpoint};
 
 use crate::base::id::{NodeId, ServerId};

@@ -16,7 +16,7 @@ const BALANCER_ABSENCE_MAX: Duration = Duration::from_secs(600);
 /// How long a router may keep an ARP entry.
 const ARP_ENTRY_MAX: Duration = Duration::from_secs(4 * 3600);
 /// Short enough to keep a lasting fault in the status.
-const WARNING_INTERVAL: Duration = Duration::from_secs(540);
+pub const WARNING_INTERVAL: Duration = Duration::from_secs(540);
 
 /// Why a router may bypass the balancer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

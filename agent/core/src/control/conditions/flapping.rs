@@ -20,8 +20,8 @@ impl Situation<'_> {
         if !self.facts.events.kept().any(is_recent_alarm) {
             return None;
         }
-        // Planned moves do not make the event urgent.
-        let alarms = rated(self.facts).filter(|r| r.is_urgent && is_recent_alarm(r.event));
+        let alarms =
+            rated(self.facts).filter(|r| r.is_flapping_alarm() && is_recent_alarm(r.event));
         let at = alarms.last()?.event.at;
         let times = self.facts.failovers.recent_moves(at)?;
         let text = format!(

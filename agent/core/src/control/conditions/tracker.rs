@@ -32,7 +32,7 @@ const _: () = assert!(RESTART.as_secs() < Restart::STEADY_FOR.as_secs());
 /// Longer than an election with a split vote.
 const FAILOVER: Duration = outlasting(5, &[QUORUM_GRACE]);
 /// For faults that a check has already confirmed.
-const CONFIRMED: Duration = Duration::from_secs(2);
+pub(crate) const CONFIRMED: Duration = Duration::from_secs(2);
 /// Longer than a restart of a mail server or of another receiver.
 const RECEIVER_RESTART: Duration = Duration::from_secs(60);
 /// Longer than an application takes to change its active server.

@@ -6,7 +6,7 @@ use super::drills::{DrillRun, is_step};
 use super::history::History;
 use super::ledger::stored_alerts;
 use crate::base::time::outlasting;
-use crate::control::conditions::RESTART;
+use crate::control::conditions::{CONFIRMED, RESTART};
 use crate::model::{NotifyChannel, Severity};
 use crate::state::events::rating::Rated;
 use crate::state::events::typed::TypedEvent;
@@ -17,7 +17,7 @@ pub(super) const FAILOVER_WAIT: Duration = outlasting(10, &[RESTART]);
 /// The same, if the leader has noticed a lost node late.
 const LOST_NODE_WAIT: Duration = outlasting(13, &[FAILOVER_WAIT]);
 /// By this time the alarm about two failovers has its condition.
-const FLAPPING_WAIT: Duration = Duration::from_secs(5);
+const FLAPPING_WAIT: Duration = outlasting(5, &[CONFIRMED]);
 /// The servers that end an outage pass their checks at different moments.
 const OUTAGE_END_WAIT: Duration = Duration::from_secs(10);
 /// The application of a rebooted machine passes its checks later than its agent answers.

@@ -4,8 +4,8 @@
 //! failed. Only the other nodes' spans can tell the two apart. The history cannot withdraw an
 //! outage, so the survivor reports its faults with the weakest evidence until it has read those.
 
-use super::{Sample, Tenure};
-use crate::base::time::{Instant, Timestamp};
+use super::{SAMPLE_EVERY, Sample, Tenure};
+use crate::base::time::{Instant, Timestamp, outlasting};
 use crate::control::failover_report::ClaimVerdict;
 use crate::state::outage_history::{Evidence, Service, ServiceState, Span, Timeline};
 use std::collections::{BTreeMap, VecDeque};
@@ -17,7 +17,7 @@ const CLAIMS_MAX: usize = 64;
 /// The least time before a takeover that another owner must cover. It exceeds the clocks' error.
 const SILENCE_MIN: Duration = Duration::from_secs(2);
 /// Each node reports with its first sample of a new owner.
-const REPORTED_WITHIN: Duration = Duration::from_secs(2);
+const REPORTED_WITHIN: Duration = outlasting(2, &[SAMPLE_EVERY]);
 
 /// This node's takeovers as a survivor, oldest first.
 #[derive(Default)]
