@@ -151,7 +151,7 @@ pub(super) fn next_steps(facts: &Facts, config: &AgentConfig, path: &Path) -> St
     lines.extend(returning_users(facts).map(|users| format!("- Review {users}.")));
     if facts.config.backup.is_none() {
         lines.push(
-            "- Scheduled backups are off. Turn them on under Settings in the web UI.".to_owned(),
+            "- Scheduled backups are off. Turn them on under Tools in the web UI.".to_owned(),
         );
     }
     printable_lines(&lines.join("\n")).into_owned()
