@@ -143,7 +143,7 @@ Test-Claim 'The MSI upgrades a native node without a reboot' {
 
 $queue, $dns = 'OpenPrinter accepts the computer name', 'A local DNS server resolves the shared name to the VIP'
 Test-Claim $queue {
-    # docs/applications/smb-names.md prescribes these values.
+    # docs/applications/windows-print.md#make-smb-accept-the-vips-name prescribes these values.
     Set-ItemProperty "$system\Services\LanmanServer\Parameters" DisableStrictNameChecking 1
     Set-ItemProperty "$system\Control\Print" DnsOnWire 1
     Set-ItemProperty "$system\Control\Lsa\MSV1_0" BackConnectionHostNames ([string[]]$sharedName)

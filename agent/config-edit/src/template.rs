@@ -106,7 +106,7 @@ fn missing_hooks_note(draft: &Draft, profile: Profile) -> Option<String> {
         return None;
     }
     Some(format!(
-        "this does not add the profile's hooks ({}), so ha-agent will not update the lists of servers in the application's files. The hooks need settings on each machine: see docs/applications/management-servers.md#adding-the-hooks-later",
+        "this does not add the profile's hooks ({}), so ha-agent will not update the lists of servers in the application's files. The hooks need settings on each machine: see docs/applications/dispatcher-suite.md#adding-the-hooks-later",
         missing.join(", ")
     ))
 }

@@ -11,7 +11,7 @@ use std::{env, fs, io};
 /// The pages outside `docs` that the index lists.
 const PROJECT_PAGES: [&str; 3] = ["ARCHITECTURE.md", "CONTRIBUTING.md", "SECURITY.md"];
 /// The URLs that an earlier release served, each with the section that now has its subject.
-const MOVED: [(&str, &str); 14] = [
+const MOVED: &[(&str, &str)] = &[
     (
         "/help/tasks/take-out-a-server",
         "docs/tasks/patch.md#take-one-server-out-of-service",
@@ -67,6 +67,135 @@ const MOVED: [(&str, &str); 14] = [
     (
         "/help/reference/managed-files",
         "docs/advanced/hooks.md#formats-of-managed-files",
+    ),
+    (
+        "/help/advanced/certificate-authorities",
+        "docs/advanced/security.md#certificate-authorities",
+    ),
+    (
+        "/help/advanced/change-the-windows-mode",
+        "docs/advanced/native-mode.md#change-between-packet-mode-and-native-mode",
+    ),
+    (
+        "/help/advanced/export",
+        "docs/advanced/import.md#export-to-haproxy",
+    ),
+    (
+        "/help/advanced/secrets",
+        "docs/advanced/security.md#secrets",
+    ),
+    (
+        "/help/advanced/snapshots-and-clones",
+        "docs/advanced/virtual-machines.md#reverting-a-snapshot",
+    ),
+    (
+        "/help/advanced/unattended-setup",
+        "docs/advanced/setup.md#unattended-setup",
+    ),
+    (
+        "/help/applications/management-servers",
+        "docs/applications/dispatcher-suite.md#paragons-management-servers",
+    ),
+    (
+        "/help/applications/smb-names",
+        "docs/applications/windows-print.md#make-smb-accept-the-vips-name",
+    ),
+    (
+        "/help/applications/smb-queues",
+        "docs/applications/windows-print.md#smb-print-queues",
+    ),
+    (
+        "/help/reference/domain-sign-ins",
+        "docs/tasks/active-directory.md#if-a-sign-in-is-refused",
+    ),
+    (
+        "/help/reference/packet-mode-limits",
+        "docs/advanced/packet-mode.md#limits-of-packet-mode",
+    ),
+    (
+        "/help/reference/setup",
+        "docs/advanced/setup.md#what-setup-changes",
+    ),
+    (
+        "/help/tasks/web-access",
+        "docs/tasks/sign-in.md#allow-access-to-the-web-ui",
+    ),
+    (
+        "/help/reference/balancing",
+        "docs/concepts/balancing.md#how-load-balancing-works",
+    ),
+    (
+        "/help/advanced/clients-behind-nat",
+        "docs/concepts/balancing.md#clients-behind-nat",
+    ),
+    (
+        "/help/tasks/change-the-quorum-policy",
+        "docs/concepts/quorum.md#change-the-quorum-policy",
+    ),
+    (
+        "/help/reference/warm-up",
+        "docs/reference/health-checks.md#warm-up",
+    ),
+    (
+        "/help/tasks/change-a-health-check",
+        "docs/tasks/change-services.md#change-a-health-check",
+    ),
+    (
+        "/help/tasks/pin-a-printer",
+        "docs/tasks/find-a-printer.md#pin-a-printer-to-a-server",
+    ),
+    (
+        "/help/advanced/transparent-source",
+        "docs/advanced/client-addresses.md#transparent-source-address",
+    ),
+    (
+        "/help/advanced/receive-only-servers",
+        "docs/advanced/direct-mode.md#prepare-a-receive-only-server",
+    ),
+    (
+        "/help/advanced/routed-trigger",
+        "docs/advanced/routed-frr.md#route-the-vip-with-a-script",
+    ),
+    (
+        "/help/outages/agent-does-not-start",
+        "docs/outages/agent-log.md#the-agent-does-not-start",
+    ),
+    (
+        "/help/reference/configuration-changes",
+        "docs/reference/configuration.md#what-the-nodes-check",
+    ),
+    (
+        "/help/reference/termination-codes",
+        "docs/advanced/session-log.md#termination-codes",
+    ),
+    (
+        "/help/advanced/vip-actions",
+        "docs/advanced/triggers.md#vip-actions",
+    ),
+    (
+        "/help/advanced/linux-permissions",
+        "docs/advanced/actions.md#permissions-on-linux",
+    ),
+    (
+        "/help/tasks/microsoft-365-alerts",
+        "docs/tasks/email-alerts.md#microsoft-365",
+    ),
+    (
+        "/help/tasks/outage-report",
+        "docs/tasks/see-what-happened.md#the-monthly-availability-report",
+    ),
+    (
+        "/help/reference/failover-reports",
+        "docs/reference/availability.md#failover-reports",
+    ),
+    (
+        "/help/tasks/check-the-status",
+        "docs/reference/states.md#check-the-status-in-the-web-ui",
+    ),
+    ("/help/reference/drills", "docs/tasks/drill.md#the-report"),
+    (
+        "/help/advanced/runtime-socket",
+        "docs/reference/http-api.md#haproxy-runtime-socket",
     ),
 ];
 const PICTURE_TYPES: [(&str, &str); 3] = [

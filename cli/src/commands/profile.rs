@@ -122,7 +122,7 @@ fn write(out: &Output, profile: Profile, set: &[(String, String)]) -> Result<(),
     let hooks = profile.with_hooks(true).hooks().join(", ");
     if !profile.hooks().is_empty() {
         note(&format!(
-            "note: the hooks ({hooks}) need settings in each node's agent.toml: see docs/applications/management-servers.md#adding-the-hooks-later"
+            "note: the hooks ({hooks}) need settings in each node's agent.toml: see docs/applications/dispatcher-suite.md#adding-the-hooks-later"
         ));
     } else if !hooks.is_empty() {
         note(&format!(

@@ -283,7 +283,7 @@ pub fn table() -> Vec<EntryPoint> {
             "Ethernet frames for the virtual IP, in packet mode",
             "",
             "anyone who can reach the virtual IP; the host's firewall does not apply",
-            "see [the limits of packet mode](../../docs/reference/packet-mode-limits.md)"
+            "see [the limits of packet mode](../../docs/advanced/packet-mode.md#limits-of-packet-mode)"
                 .to_owned(),
             "dropped and counted; SYN cookies",
             (

@@ -1,5 +1,5 @@
 //! With `source = "clientip"`, servers see the client's address, whichever node owns the VIP. The
-//! configuration is the example in `docs/advanced/transparent-source.md`.
+//! configuration is the example in `docs/advanced/client-addresses.md#transparent-source-address`.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -15,7 +15,7 @@ use ha_tests::servers;
 use ha_tests::system::System;
 use ha_tests::wait;
 
-const PAGE: &str = include_str!("../../../docs/advanced/transparent-source.md");
+const PAGE: &str = include_str!("../../../docs/advanced/client-addresses.md");
 const PORT: u16 = 9100;
 /// A reset arrives well within this time.
 const REPORTED_WITHIN: Duration = Duration::from_secs(2);
@@ -32,7 +32,7 @@ fn servers_see_the_client_address_with_any_owner(family: Family) {
         }
         .in_family(family),
     );
-    let section = ha_test_support::manual::section(PAGE, "## Turning it on");
+    let section = ha_test_support::manual::section(PAGE, "### Turning it on");
     let example = section.split("```toml\n").nth(1).expect("an example");
     let example = example.split("```").next().expect("it ends");
     let example = example.replace("10.0.0.100/24", &family.vip());

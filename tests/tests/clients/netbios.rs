@@ -1,4 +1,4 @@
-//! Samba, DNS and SNMP through the virtual IP, as described in `docs/reference/balancing.md#udp`.
+//! Samba, DNS and SNMP through the virtual IP, as described in `docs/concepts/balancing.md#udp`.
 
 use std::time::Duration;
 

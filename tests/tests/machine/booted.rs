@@ -233,7 +233,7 @@ impl Service {
         );
         let refused = service(&["restart", "node-1/printing", "--yes", "--force"]);
         assert!(refused.code == Some(1) && before == pid(), "{refused:?}");
-        let page = include_str!("../../../docs/advanced/linux-permissions.md");
+        let page = include_str!("../../../docs/advanced/actions.md");
         let rule = page.split("```js\n").nth(1).expect("a rule");
         let rule = rule.split("```").next().unwrap_or_default();
         let rule = rule.replace("spoc.service", "printing.service");

@@ -9,7 +9,7 @@ use ha_tests::process::must;
 use ha_tests::{require_root, wait};
 
 const BOUND: Duration = Duration::from_secs(30);
-const MANUAL: &str = include_str!("../../../docs/advanced/linux-permissions.md");
+const MANUAL: &str = include_str!("../../../docs/advanced/actions.md");
 const AGENT: &str =
     "name = \"node-1\"\ndata_dir = \"/var/lib/ha-agent\"\nlisten = \"10.79.0.1:7400\"\n";
 
@@ -120,7 +120,7 @@ fn imported_scripts_run_with_the_drop_in_of_the_manual() {
         report["cluster"].as_str().expect("cluster"),
     );
 
-    let section = ha_test_support::manual::section(MANUAL, "## Scripts");
+    let section = ha_test_support::manual::section(MANUAL, "### Scripts");
     let (_, drop_in) = section.split_once("```ini\n").expect("a drop-in");
     let (drop_in, _) = drop_in.split_once("```").expect("its end");
     write(

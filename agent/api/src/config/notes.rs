@@ -264,7 +264,7 @@ fn clientip_notes(facts: &Facts, new: &ClusterConfig, now: &LiveState) -> Vec<St
         nodes.extend(b.servers.iter().filter_map(|s| s.node.as_deref()));
         if !before(&b.name) {
             found.push(format!(
-                "backend {}: source = \"clientip\" is experimental, and the servers' firewalls must allow the client addresses: see docs/advanced/transparent-source.md#requirements",
+                "backend {}: source = \"clientip\" is experimental, and the servers' firewalls must allow the client addresses: see docs/advanced/client-addresses.md#requirements",
                 b.name
             ));
         }

@@ -110,7 +110,7 @@ pub(crate) fn notes(facts: &Facts, new: &ClusterConfig, reports: &Reports) -> Ve
         let servers = b.servers.iter().filter(|s| !is_set_up(s));
         found.extend(servers.filter_map(|s| {
             Some(format!(
-                "server {}/{} is receive-only, because {}. It gets no direct clients until you configure it to accept the VIP: see docs/advanced/receive-only-servers.md",
+                "server {}/{} is receive-only, because {}. It gets no direct clients until you configure it to accept the VIP: see docs/advanced/direct-mode.md#prepare-a-receive-only-server",
                 b.name, s.name, cause(s)?
             ))
         }));

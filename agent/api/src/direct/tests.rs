@@ -277,7 +277,8 @@ fn new_receive_only_servers_cause_a_note() {
     assert_eq!(found.len(), 2, "{found:#?}");
     assert!(found[0].starts_with("server b/s2 is receive-only, because node-2"));
     assert!(
-        found[1].contains("b/s3") && found[1].ends_with("docs/advanced/receive-only-servers.md")
+        found[1].contains("b/s3")
+            && found[1].ends_with("docs/advanced/direct-mode.md#prepare-a-receive-only-server")
     );
     let running = cluster(TEXT, |_| {});
     assert_eq!(notes(&running, TEXT), found[..1]);

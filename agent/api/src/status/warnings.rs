@@ -195,7 +195,7 @@ pub(crate) fn heavy_client_warnings(
         let all = u64::from(counters.frontends.get(frontend)?.now).max(*sessions);
         (*sessions >= FEW && sessions * 2 > all).then(|| {
             format!(
-                "frontend {frontend}: client {client} has {sessions} of {all} sessions; devices behind one address count as one client and share a server (see docs/advanced/clients-behind-nat.md)"
+                "frontend {frontend}: client {client} has {sessions} of {all} sessions; devices behind one address count as one client and share a server (see docs/concepts/balancing.md#clients-behind-nat)"
             )
         })
     };

@@ -14,7 +14,7 @@ use std::process::{Command, Stdio};
 /// The settings of the unit that decide about access to a file.
 const PROPERTIES: &str = "User,Group,SupplementaryGroups,AmbientCapabilities,CapabilityBoundingSet,NoNewPrivileges,ProtectSystem,ProtectHome,PrivateTmp,ReadWritePaths,ReadOnlyPaths,InaccessiblePaths,BindPaths";
 const REMEDY: &str =
-    "hooks fail until the agent can write: see docs/advanced/linux-permissions.md#writing-files";
+    "hooks fail until the agent can write: see docs/advanced/actions.md#writing-files";
 
 pub(super) fn files(context: &PreflightContext) -> CheckOutcome {
     let edited = context.config.files.iter().filter(|f| f.editor.is_some());

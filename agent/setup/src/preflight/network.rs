@@ -352,7 +352,7 @@ pub(super) fn clientip(context: &PreflightContext) -> CheckOutcome {
             } else {
                 Verdict::Warning
             };
-            let remedy = "see docs/advanced/transparent-source.md#requirements, or remove source = \"clientip\" from cluster.toml";
+            let remedy = "see docs/advanced/client-addresses.md#requirements, or remove source = \"clientip\" from cluster.toml";
             CheckOutcome(verdict, lacks.why, remedy.to_owned())
         }
     }

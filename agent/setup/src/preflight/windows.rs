@@ -211,7 +211,7 @@ pub fn blocked_web_port(settings: &FirewallSettings, port: u16) -> Option<String
 }
 
 fn names(facts: &WindowsFacts, context: &PreflightContext) -> CheckOutcome {
-    const VALUES_SET: &str = "the registry values for the virtual IP's name are set, but the name was not tested; if clients get error 0x709, see docs/applications/smb-names.md#error-0x709";
+    const VALUES_SET: &str = "the registry values for the virtual IP's name are set, but the name was not tested; if clients get error 0x709, see docs/applications/windows-print.md#error-0x709";
     if context.config.role == Role::Witness || context.stage == PreflightStage::Starting {
         return CheckOutcome::skipped("not checked on a witness or at startup");
     }
@@ -270,7 +270,7 @@ fn names(facts: &WindowsFacts, context: &PreflightContext) -> CheckOutcome {
             missing.join(", ")
         ),
         format!(
-            "run {}, then restart Windows; see docs/applications/smb-names.md#2-set-the-registry-values",
+            "run {}, then restart Windows; see docs/applications/windows-print.md#2-set-the-registry-values",
             remedies.join(" and ")
         ),
     )

@@ -368,7 +368,7 @@ impl<'a> Service<'a> {
                     let message = format!(
                         "the closest algorithm is `{balance}`, which can choose another server than `{scheduler}`"
                     );
-                    return changed(message, "see docs/reference/balancing.md#methods");
+                    return changed(message, "see docs/concepts/balancing.md#methods");
                 }
             }
             "lb_kind" | "lvs_method" => return method(line, &mut self.is_direct),

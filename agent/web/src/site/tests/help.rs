@@ -148,7 +148,7 @@ async fn a_search_begins_with_the_page_that_helps() {
         ("Which logs do I send to support?", "outages/support-bundle"),
         (
             "Someone reverted a VMware snapshot of a server",
-            "advanced/snapshots-and-clones",
+            "advanced/virtual-machines",
         ),
     ] {
         let html = read(&site, &format!("/help?q={}", encoded(query))).await;
