@@ -349,6 +349,14 @@
     }
   });
 
+  // A problem card can link to a folded section.
+  const unfold = hash => { if (byId(hash.slice(1))?.matches('.fold')) byId(hash.slice(1)).open = true; };
+  addEventListener('click', ({ target }) => unfold(target.hash ?? ''));
+  unfold(location.hash);
+
+  // A reload or a bookmark must not confirm the change again.
+  if (byId('applied')) history.replaceState(null, '', location.pathname);
+
   showFieldsOfKind();
   enhance(document);
   setText(byId('time-zone'), zone ? `local time (${zone})` : 'local time');

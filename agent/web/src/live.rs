@@ -198,7 +198,7 @@ pub async fn events(
         Ok(event) => {
             // Capture all of the subscription, so that the stream keeps its permit.
             let subscription = &subscription;
-            let row = event_row(&event, subscription.source.host.wall().0).into_string();
+            let row = event_row(&event, None, subscription.source.host.wall().0).into_string();
             Some(sse("event", event.seq, &row))
         }
         Err(error) if is_access_denied(&error) => Some(sse("out", 0, error.message())),

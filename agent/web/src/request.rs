@@ -61,6 +61,9 @@ pub struct Caller {
     pub is_anonymous: bool,
     /// The cluster's name, for the header of each page.
     pub cluster: String,
+    /// The version that an Apply has just created. An error page confirms it too, so that a
+    /// failover cannot make a successful change look failed.
+    pub applied: Option<u64>,
 }
 
 impl Caller {
@@ -93,6 +96,7 @@ impl Caller {
             here,
             visitor: Some(&self.visitor),
             token: &self.token,
+            applied: self.applied,
             ..Frame::default()
         }
     }

@@ -97,6 +97,17 @@ pub fn see_other(location: &str) -> HttpResponse {
     response
 }
 
+/// Returns `target` if it is a page of this site, and otherwise the first page. Browsers read `//`
+/// and `/\` as the beginning of a host name, and ignore tabs between the two characters.
+pub fn local_path(target: &str) -> &str {
+    let is_local = matches!(target.as_bytes(), [b'/', b'a'..=b'z' | b'?', ..]);
+    if is_local && target.bytes().all(|byte| byte.is_ascii_graphic()) {
+        target
+    } else {
+        "/"
+    }
+}
+
 /// Adds a basic authentication challenge.
 pub fn with_challenge(mut response: HttpResponse) -> HttpResponse {
     let basic = HeaderValue::from_static("Basic realm=\"ha-agent\", charset=\"UTF-8\"");

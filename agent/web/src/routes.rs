@@ -67,7 +67,13 @@ pub const TABLE: &[(&str, &str, Handler, Option<Access>)] = &[
         Handler::Screen(ScreenKind::Statistics),
         VIEWER,
     ),
-    ("GET", "/nodes", Handler::Screen(ScreenKind::Nodes), VIEWER),
+    // Earlier releases list the nodes on a page of their own.
+    (
+        "GET",
+        "/nodes",
+        Handler::Screen(ScreenKind::Services),
+        VIEWER,
+    ),
     ("GET", "/summary", page!(summary::show), VIEWER),
     ("GET", "/live", Handler::ScreenLive, VIEWER),
     (

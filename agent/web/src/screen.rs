@@ -11,7 +11,7 @@ use ha_config::time_text::TimeZone;
 use ha_core::base::sync::lock;
 use ha_core::base::text::printable;
 use ha_core::state::trust::Access;
-use ha_proto::control::{SessionsRequest, TokensRequest};
+use ha_proto::control::SessionsRequest;
 use maud::Markup;
 use std::sync::{Arc, Mutex};
 use tonic::Status;
@@ -25,16 +25,14 @@ const EVENTS: u32 = 10;
 pub enum ScreenKind {
     Services,
     Statistics,
-    Nodes,
     Node,
     Server,
 }
 
 /// The values of the parameter `page` of `/live`, in the order of [`ScreenKind`].
-const KINDS: [(ScreenKind, &str); 5] = [
+const KINDS: [(ScreenKind, &str); 4] = [
     (ScreenKind::Services, "services"),
     (ScreenKind::Statistics, "statistics"),
-    (ScreenKind::Nodes, "nodes"),
     (ScreenKind::Node, "node"),
     (ScreenKind::Server, "server"),
 ];
@@ -102,15 +100,6 @@ impl Screen {
         format!("/live{filter}&page={page}&name={name}&range={range}")
     }
 
-    /// The path of the screen's navigation entry.
-    pub const fn section(&self) -> &'static str {
-        match self.kind {
-            ScreenKind::Services | ScreenKind::Server => "/",
-            ScreenKind::Statistics => "/statistics",
-            ScreenKind::Nodes | ScreenKind::Node => "/nodes",
-        }
-    }
-
     pub async fn render(&self, source: &Source) -> Result<Rendered, Status> {
         let (mut client, name) = (source.client.clone(), self.name.as_str());
         let mut snapshot = snapshot::fetch(&client, source.host.wall().0).await?;
@@ -119,14 +108,8 @@ impl Screen {
             if source.role >= Access::Operator && snapshot.status.cut_off.is_empty() {
                 snapshot.add_offers(&client).await;
             }
-        }
-        if self.kind == ScreenKind::Nodes {
-            snapshot.add_owner_history(&mut client).await?;
-            if source.role >= Access::Admin
-                && snapshot.status.cut_off.is_empty()
-                && let Ok(reply) = client.tokens(TokensRequest {}).await
-            {
-                snapshot.tokens = reply.into_inner().tokens;
+            if source.role >= Access::Admin && snapshot.status.cut_off.is_empty() {
+                snapshot.add_tokens(&mut client).await;
             }
         }
         let (mut recent, mut sessions) = (Vec::new(), None);
@@ -169,7 +152,6 @@ impl Screen {
                     view::statistics(&scene, &self.filter, &graphs),
                 )
             }
-            ScreenKind::Nodes => ("Nodes", view::nodes(&scene)),
             ScreenKind::Node => {
                 let node = status.nodes.iter().find(|n| n.name == name);
                 let node = node.ok_or_else(|| unknown("Node"))?;

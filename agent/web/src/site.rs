@@ -129,7 +129,10 @@ impl Site {
                 }
                 self.pages.handle(&head, &caller, &route, &form).await
             }
-            Some(caller) => self.pages.handle(&head, &caller, &route, &form).await,
+            Some(mut caller) => {
+                caller.applied = form.get(view::edit::APPLIED).parse().ok();
+                self.pages.handle(&head, &caller, &route, &form).await
+            }
         }
     }
 
@@ -227,6 +230,7 @@ impl Site {
                     token: self.sign_in.token(session),
                     is_anonymous: false,
                     cluster: self.host.cluster_name(),
+                    applied: None,
                 });
             }
             Ingress::Port {
@@ -242,6 +246,7 @@ impl Site {
             token: String::new(),
             is_anonymous: false,
             cluster: self.host.cluster_name(),
+            applied: None,
         };
         if !open {
             if let Some(session) = cookie(head)

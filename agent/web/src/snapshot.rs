@@ -1,13 +1,12 @@
 //! Fetches the cluster data that the web UI displays.
 
 use crate::Client;
-use ha_admin_client::vip_moves;
 use ha_config::month::Day;
 use ha_config::time_text::TimeZone;
 use ha_proto::control::{
-    BackendStats, EventRecord, EventsRequest, Failover, FailoversRequest, NodeOffers,
-    NotifiesRequest, NotifyInfo, OffersRequest, OutagePeriod, OutagesReply, OutagesRequest,
-    ServerStatus, Stats, StatsReply, StatsRequest, StatusReply, StatusRequest, TokenInfo,
+    BackendStats, EventRecord, EventsRequest, NodeOffers, NotifiesRequest, NotifyInfo,
+    OffersRequest, OutagesReply, OutagesRequest, ServerStatus, Stats, StatsReply, StatsRequest,
+    StatusReply, StatusRequest, TokenInfo, TokensRequest,
 };
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -27,11 +26,7 @@ pub struct Snapshot {
     /// Why `stats` has only the counters that `status` provides. Empty if it is complete, and
     /// without quorum.
     pub stats_error: String,
-    /// Recent changes of VIP owner, newest first.
-    pub moves: Vec<EventRecord>,
-    /// Reports on VIP failovers and server failures.
-    pub failovers: Vec<Failover>,
-    /// The join tokens. Only an admin's Nodes page fetches them.
+    /// The join tokens. Only an admin's Services page fetches them.
     pub tokens: Vec<TokenInfo>,
     /// The actions of the nodes whose services fail. Only an operator's Services page fetches them.
     pub offers: Vec<NodeOffers>,
@@ -39,8 +34,6 @@ pub struct Snapshot {
     pub outages: OutagesReply,
     /// The days that `outages` covers, oldest first.
     pub days: Vec<Day>,
-    /// The periods since the oldest of `moves` in which no node is known to have had the VIP.
-    pub vacancies: Vec<OutagePeriod>,
     pub now_ms: u64,
 }
 
@@ -76,52 +69,12 @@ impl Snapshot {
             .collect();
     }
 
-    /// Fetches `moves`, `failovers` and `vacancies`.
-    pub async fn add_owner_history(&mut self, client: &mut Client) -> Result<(), Status> {
-        // The API filters by substring, and the kind of an owner change covers other events too.
-        self.moves = events(client, 0, vip_moves::EPOCH, MOVES).await?;
-        // Older agents have no failover reports.
-        if let Ok(reply) = client.failovers(FailoversRequest::default()).await {
-            self.failovers = reply.into_inner().failovers;
+    /// Fetches `tokens`.
+    pub async fn add_tokens(&mut self, client: &mut Client) {
+        // The rest of the page is useful without the tokens.
+        if let Ok(reply) = client.tokens(TokensRequest {}).await {
+            self.tokens = reply.into_inner().tokens;
         }
-        let since_ms = self.moves.last().map_or(self.now_ms, |event| event.at_ms);
-        if let Ok(reply) = client
-            .outages(OutagesRequest {
-                since_ms,
-                ..Default::default()
-            })
-            .await
-        {
-            let services = reply.into_inner().services.into_iter();
-            // The oldest service that still exists has seen the most changes of owner.
-            let longest = services.max_by_key(|s| (s.until_ms, std::cmp::Reverse(s.since_ms)));
-            self.vacancies = longest.map(|s| s.periods).unwrap_or_default();
-            self.vacancies.retain(|p| {
-                p.is_unknown
-                    || matches!(
-                        p.cause.as_str(),
-                        "failover" | "drill" | "quorum-lost" | "vip-down"
-                    )
-            });
-        }
-        Ok(())
-    }
-
-    /// How long an owner is known to have held the VIP, between its event and the next owner's.
-    pub fn held_ms(&self, from_ms: u64, next_ms: u64) -> u64 {
-        // A survivor may have served after the loss of quorum, and it has no event of its own.
-        let lost = self
-            .vacancies
-            .iter()
-            .find(|p| p.cause == "quorum-lost" && p.start_ms > from_ms);
-        let next_ms = lost.map_or(next_ms, |p| p.start_ms.min(next_ms));
-        let overlap = |p: &OutagePeriod| {
-            p.end_ms
-                .min(next_ms)
-                .saturating_sub(p.start_ms.max(from_ms))
-        };
-        let vacant: u64 = self.vacancies.iter().map(overlap).sum();
-        next_ms.saturating_sub(from_ms).saturating_sub(vacant)
     }
 
     /// Whether the agent has no quorum, so that it only remembers most of the data.
@@ -134,8 +87,6 @@ impl Snapshot {
 const STRIPS_MAX: usize = 50;
 /// How far a service's card looks back.
 pub const OUTAGE_DAYS: usize = 30;
-/// The number of entries in the VIP owner history.
-const MOVES: u32 = 10;
 const OFFERS_WITHIN: Duration = Duration::from_secs(1);
 
 /// The service actions of a node, or `None` if it is not a member.
@@ -281,24 +232,4 @@ fn row_of(s: &ServerStatus) -> Stats {
 
 fn saturate(count: u64) -> u32 {
     u32::try_from(count).unwrap_or(u32::MAX)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_owner_does_not_hold_the_vip_during_an_outage() {
-        let period = |start_ms, end_ms, cause: &str| OutagePeriod {
-            start_ms,
-            end_ms,
-            cause: cause.to_owned(),
-            ..Default::default()
-        };
-        let snapshot = Snapshot {
-            vacancies: vec![period(8, 10, "failover"), period(28, 60, "quorum-lost")],
-            ..Snapshot::default()
-        };
-        assert_eq!((snapshot.held_ms(0, 10), snapshot.held_ms(10, 84)), (8, 18));
-    }
 }

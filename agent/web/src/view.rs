@@ -19,6 +19,7 @@ pub mod drill;
 pub mod edit;
 pub mod editor;
 mod events;
+mod failover;
 pub mod fields;
 mod graph;
 pub mod help;
@@ -27,6 +28,7 @@ pub mod join;
 mod machines;
 mod mesh;
 mod message;
+mod navigation;
 mod nodes;
 pub mod patch;
 mod problems;
@@ -58,7 +60,6 @@ pub use details::{node, server};
 pub use events::{event_row, event_severity, events, events_csv, incident_range};
 pub use graph::Graphs;
 pub use message::prose;
-pub use nodes::nodes;
 pub use scene::Scene;
 pub use services::services;
 pub use statistics::statistics;
@@ -95,7 +96,7 @@ pub struct Frame<'a> {
     pub title: &'a str,
     /// The cluster's name. Without it, the header has the product's.
     pub cluster: &'a str,
-    /// The path of the active navigation entry.
+    /// The path of the page that the navigation marks.
     pub here: &'a str,
     /// The signed-in user, if any.
     pub visitor: Option<&'a WebUser>,
@@ -109,34 +110,17 @@ pub struct Frame<'a> {
     /// the first page that has no such URL.
     pub poll: &'a str,
     pub summary: Summary,
+    /// The configuration version that the user has just applied.
+    pub applied: Option<u64>,
 }
-
-/// The pages, and the role that each needs.
-const NAVIGATION: &[(&str, &str, Access)] = &[
-    ("/", "Services", Access::Viewer),
-    ("/nodes", "Nodes", Access::Viewer),
-    ("/clients", "Clients", Access::Viewer),
-    ("/events", "Events", Access::Viewer),
-    ("/availability", "Availability", Access::Viewer),
-    ("/statistics", "Statistics", Access::Viewer),
-    ("/alerts", "Alerts", Access::Viewer),
-    ("/tools", "Tools", Access::Viewer),
-    ("/settings", "Settings", Access::Viewer),
-    ("/help", "Help", Access::Viewer),
-];
 
 /// Wraps `main` in the shared layout.
 pub fn page(frame: Frame<'_>, main: Markup) -> Markup {
-    let section = match frame.here {
-        "/configuration" | "/users" => "/settings",
-        other => other,
-    };
     let brand = if frame.cluster.is_empty() {
         "ha-agent"
     } else {
         frame.cluster
     };
-    let here = |at: &str| (at == section).then_some("page");
     html! {
         (DOCTYPE)
         html lang="en" {
@@ -162,11 +146,7 @@ pub fn page(frame: Frame<'_>, main: Markup) -> Markup {
                     a.brand href="/" { img src={ "/icon.svg" (*ASSETS) } alt="" width="26" height="26"; (brand) }
                     @if let Some(visitor) = frame.visitor {
                         details.menu { summary { "Menu" } }
-                        nav aria-label="Pages" {
-                            @for (at, name, role) in NAVIGATION.iter().copied() {
-                                @if visitor.access >= role { a href=(at) aria-current=[here(at)] { (name) } }
-                            }
-                        }
+                        (navigation::tabs(frame.here))
                         (frame.summary)
                         div.who {
                             @let role = visitor.access.word();
@@ -179,13 +159,16 @@ pub fn page(frame: Frame<'_>, main: Markup) -> Markup {
                                 }
                             }
                         }
-                    } @else if section == "/help" {
+                    } @else if frame.here == "/help" {
                         a href="/" { "Sign in" }
                     } @else {
                         a href="/help" { "Help" }
                     }
                 }
+                @if let Some(visitor) = frame.visitor { (navigation::pages(frame.here, visitor.access)) }
                 p #connection role="status" {}
+                // The banner is outside `main`, which a live update can replace.
+                @if let Some(version) = frame.applied { (edit::applied(version)) }
                 (main_element(frame.visitor.is_none(), &main))
                 footer.quiet hidden[frame.visitor.is_none()] { "Times are in " span #time-zone { "UTC" } "." }
             }

@@ -134,7 +134,7 @@ fn the_web_ui_needs_no_scripts_and_admits_only_its_browser() {
     browser.wait_for("#verdict[data-health=ok]", "All services are available");
     browser.wait_for("#top-status.good", "");
     browser.keep_picture("without-scripts");
-    browser.click("nav a[href=\"/statistics\"]");
+    browser.click("main a[href=\"/statistics\"]");
     browser.wait_for("#graphs time", " UTC");
     browser.click("a[href*=\"view=haproxy\"]");
     browser.wait_for(".stats", "LbTot");

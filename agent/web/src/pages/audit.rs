@@ -40,7 +40,7 @@ pub async fn show(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
         tail.read(&piece.text);
         tokio::task::yield_now().await;
     }
-    let frame = request.caller.frame("Audit log", "/settings");
+    let frame = request.caller.frame("Audit log", "/audit");
     let page = view::audit(
         frame,
         request.host.node(),

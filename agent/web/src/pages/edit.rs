@@ -10,9 +10,9 @@ use crate::form::{Form, encoded};
 use crate::live::is_access_denied;
 use crate::offload::offload;
 use crate::request::PageRequest;
-use crate::response::{self, HttpResponse, status_of};
+use crate::response::{self, HttpResponse, local_path, status_of};
 use crate::view::directory::{TEST_PASSWORD, test_result};
-use crate::view::edit::{EditPage, Review, applied};
+use crate::view::edit::{EditPage, ORIGIN, Review, applied_url};
 use crate::view::fields::FieldError;
 use crate::view::{templates, timing};
 use ha_config_edit::{
@@ -48,6 +48,7 @@ pub async fn show(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
         Vec::from_iter(given.map(|key| format!("{key}={}", encoded(request.form.get(key)))));
     let mut state = Form::default();
     state.set("target", query.join("&"));
+    state.set(ORIGIN, request.form.get(ORIGIN));
     let mut edit = Edit::new(request, state)?;
     let base = edit.load().await?;
     state::rebase(&mut edit.state, &base.form, base.active.version);
@@ -57,20 +58,12 @@ pub async fn show(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
     }
 }
 
-/// Asks the cluster nothing, so that a failover cannot make a successful change look failed.
+/// Serves the URL at which earlier releases confirm a change.
 fn confirmation(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
     let version = request.form.get("version").parse::<u64>();
     let version = version.map_err(|_| Status::not_found("This page does not exist."))?;
-    let (home, label) = match request.form.get("from") {
-        "/alerts" => ("/alerts", "Back to Alerts"),
-        "/settings" => ("/settings", "Back to Settings"),
-        _ => ("/", "Back to Services"),
-    };
-    let frame = request.caller.frame("The change was applied", home);
-    Ok(response::page(
-        StatusCode::OK,
-        applied(frame, version, label),
-    ))
+    let origin = local_path(request.form.get("from"));
+    Ok(response::see_other(&applied_url(origin, version)))
 }
 
 pub async fn submit(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
@@ -125,12 +118,11 @@ impl<'a> Edit<'a> {
     }
 
     fn page(&self) -> EditPage<'_> {
-        let home = if self.job.concerns_channel() {
-            "/alerts"
-        } else if matches!(self.job, Job::ChangeSetting(_)) {
-            "/settings"
-        } else {
-            "/"
+        let home = match self.job {
+            Job::ChangeSetting(Setting::Backups) => "/tools",
+            Job::ChangeSetting(_) => "/settings",
+            _ if self.job.concerns_channel() => "/alerts",
+            _ => "/",
         };
         EditPage {
             frame: self.request.caller.frame("Edit", home),

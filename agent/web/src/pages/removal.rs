@@ -30,7 +30,7 @@ pub async fn remove(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
         // There is no redirect, because the removed node may be the one that serves this page.
         Ok(_) => {
             let title = format!("{name} was removed");
-            let frame = request.caller.frame(&title, "/nodes");
+            let frame = request.caller.frame(&title, "/");
             Ok(response::page(
                 StatusCode::OK,
                 view::removed(frame, name, name == request.host.node()),
@@ -54,7 +54,7 @@ async fn page(
         )));
     }
     let title = format!("Remove {name} from the cluster?");
-    let frame = request.caller.frame(&title, "/nodes");
+    let frame = request.caller.frame(&title, "/");
     Ok(response::page(
         code,
         view::confirm(frame, &status, name, &request.id()?, refused),

@@ -8,7 +8,7 @@ use http::StatusCode;
 use tonic::Status;
 
 pub async fn confirm(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
-    let frame = request.caller.frame("Revoke this join token?", "/nodes");
+    let frame = request.caller.frame("Revoke this join token?", "/");
     Ok(response::page(
         StatusCode::OK,
         view::confirm(frame, &request.parts[0], &request.id()?),
@@ -22,5 +22,5 @@ pub async fn revoke(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
         ..RevokeTokenRequest::default()
     };
     request.caller.client().revoke_token(revocation).await?;
-    Ok(response::see_other("/nodes"))
+    Ok(response::see_other("/#tokens"))
 }

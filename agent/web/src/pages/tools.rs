@@ -13,7 +13,7 @@ use agent::{Agent, within};
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt as _, stream};
 use ha_admin_client::bundle::{self, Bundle};
-use ha_admin_client::drill::{REQUEST_TIMEOUT, StoredReport};
+use ha_admin_client::drill::REQUEST_TIMEOUT;
 use ha_core::control::backups;
 use ha_core::state::trust::Access;
 use ha_proto::control::{AuditBundleRequest, BackupRequest};
@@ -30,9 +30,7 @@ const PIECE_MAX: usize = 256 << 10;
 static BUNDLES: Semaphore = Semaphore::const_new(2);
 
 pub async fn show(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
-    // The tools must stay usable if the reports cannot be read.
-    let drills = drill::reports(request).await.unwrap_or_default();
-    Ok(page(request, StatusCode::OK, &[], &drills))
+    Ok(page(request, StatusCode::OK, &[]).await)
 }
 
 pub async fn script(_: &PageRequest<'_>) -> Result<HttpResponse, Status> {
@@ -44,12 +42,18 @@ pub async fn script(_: &PageRequest<'_>) -> Result<HttpResponse, Status> {
     ))
 }
 
-fn page(
+async fn page(
     request: &PageRequest<'_>,
     status: StatusCode,
     errors: &[FieldError],
-    drills: &[StoredReport],
 ) -> HttpResponse {
+    let policies = async {
+        let version = super::change::status(request).await?.config_version;
+        super::settings::policies(request, version).await
+    };
+    // The tools must stay usable if the schedule or the reports cannot be read.
+    let (policies, drills) = tokio::join!(policies, drill::reports(request));
+    let drills = drills.unwrap_or_default();
     let fields = Fields {
         values: request.form,
         errors,
@@ -57,28 +61,36 @@ fn page(
     let frame = request.caller.frame("Tools", "/tools");
     response::page(
         status,
-        view::tools(frame, request.host.node(), fields, drills),
+        view::tools(
+            frame,
+            request.host.node(),
+            fields,
+            policies.as_ref().ok(),
+            &drills,
+        ),
     )
 }
 
 pub async fn backup(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
-    let refuse =
-        |status, field, why: &str| Ok(page(request, status, &[FieldError::new(field, why)], &[]));
     let (host, passphrase) = (request.host, request.form.exact("passphrase"));
     // The agent records the backup as created as soon as it is requested.
     if let Err(why) = host.check_passphrase(passphrase) {
         return refuse(
+            request,
             StatusCode::BAD_REQUEST,
             "passphrase",
             &crate::view::edit::sentence(why.message()),
-        );
+        )
+        .await;
     }
     if passphrase != request.form.exact("repeat") {
         return refuse(
+            request,
             StatusCode::BAD_REQUEST,
             "repeat",
             "The passphrases do not match.",
-        );
+        )
+        .await;
     }
     let encrypted = async {
         let taken = request
@@ -94,12 +106,25 @@ pub async fn backup(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
     };
     match encrypted.await {
         Ok((name, file)) => Ok(download(&name, pieces(file))),
-        Err(error) => refuse(
-            status_of(&error),
-            "",
-            &format!("No backup was created: {}", error.message()),
-        ),
+        Err(error) => {
+            refuse(
+                request,
+                status_of(&error),
+                "",
+                &format!("No backup was created: {}", error.message()),
+            )
+            .await
+        }
     }
+}
+
+async fn refuse(
+    request: &PageRequest<'_>,
+    status: StatusCode,
+    field: &str,
+    why: &str,
+) -> Result<HttpResponse, Status> {
+    Ok(page(request, status, &[FieldError::new(field, why)]).await)
 }
 
 /// Sends the headers first, because the collection can outlast the timeout of `ha-cli ui`.

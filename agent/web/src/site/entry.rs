@@ -4,7 +4,7 @@ use super::headers::{accepts_html, cookie, cookie_name, is_same_origin};
 use super::{Ingress, Site, error_response};
 use crate::form::Form;
 use crate::host::Host;
-use crate::response::{self, HttpResponse, status_of};
+use crate::response::{self, HttpResponse, local_path, status_of};
 use crate::sign_in::{SESSION_TTL, SignInError};
 use crate::view::fields::{FieldError, Fields};
 use crate::view::{self, Frame};
@@ -201,16 +201,6 @@ fn refuse(head: &Parts, title: &str, message: &str) -> HttpResponse {
         },
         message,
     )
-}
-
-/// Returns `target` if it is a page of this site, and otherwise the first page. Browsers read `//`
-/// and `/\` as the beginning of a host name, and ignore tabs between the two characters.
-fn local_path(target: &str) -> &str {
-    let is_local = matches!(target.as_bytes(), [b'/', b'a'..=b'z' | b'?', ..]);
-    match is_local && target.bytes().all(|byte| byte.is_ascii_graphic()) {
-        true => target,
-        false => "/",
-    }
 }
 
 /// Sets the session cookie, or deletes it.

@@ -96,7 +96,7 @@ impl Pages {
             live: &screen.live_url(),
             summary: rendered.summary,
             auto_reload: true,
-            ..caller.frame(&rendered.title, screen.section())
+            ..caller.frame(&rendered.title, "/")
         };
         Ok(response::page(
             StatusCode::OK,
@@ -172,7 +172,11 @@ impl Pages {
             ..caller.frame("Events", "/events")
         };
         let status = caller.client().status(StatusRequest {}).await?.into_inner();
-        let page = view::events(frame, &found, form, status.cut_off.is_empty(), now);
+        // The events are useful without the reports.
+        let reply = caller.client().failovers(FailoversRequest::default()).await;
+        let reports = reply.as_ref().ok().map(|r| &*r.get_ref().failovers);
+        let has_quorum = status.cut_off.is_empty();
+        let page = view::events(frame, &found, reports, form, has_quorum, now);
         Ok(response::page(StatusCode::OK, page))
     }
 

@@ -2,6 +2,7 @@
 
 mod editor;
 mod help;
+mod navigation;
 mod restart;
 mod schedule;
 mod screens;

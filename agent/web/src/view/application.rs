@@ -9,7 +9,7 @@ use maud::{Markup, html};
 
 pub(super) const NOT_PROXIED: &str = "Clients connect straight to the application on the active server, so the cluster keeps no sessions, statistics or history for them.";
 
-pub(super) fn state(application: &ApplicationStatus, is_restarting: bool) -> State {
+fn state(application: &ApplicationStatus, is_restarting: bool) -> State {
     match application.known_state() {
         Some(ApplicationState::Active) => State(Tone::Good, "Active"),
         Some(ApplicationState::Standby) => State(Tone::Good, "Standby"),

@@ -90,7 +90,7 @@ pub fn clients_of_active_server(frame: Frame<'_>, status: &StatusReply) -> Marku
                 @else { "All clients go to " strong { (node_link(&status.holder)) } "." }
             }
             p { (NOT_PROXIED) }
-            p { "The " a href="/nodes#moves" { "VIP owner history" } " shows which server was active at an earlier time." }
+            p { "The " a href=(super::failover::OWNER_HISTORY) { "failovers" } " show which server was active at an earlier time." }
         }
     };
     page(frame, main)

@@ -1,6 +1,6 @@
 //! The configuration history and the diff between consecutive versions.
 
-use super::edit::allows;
+use super::edit::{ORIGIN, allows};
 use super::{Frame, page, time};
 use ha_core::state::trust::Access;
 use ha_proto::control::ConfigVersion;
@@ -13,7 +13,7 @@ pub fn versions(frame: Frame<'_>, all: &[ConfigVersion]) -> Markup {
         p.lead {
             "Each change creates a version. The pages " a href="/" { "Services" } ", " a href="/alerts" { "Alerts" } " and " a href="/settings" { "Settings" }
             " have forms for the common settings."
-            @if allows(frame, Access::Admin) { " For all others, " a href=(super::editor::URL) { "edit cluster.toml" } "." }
+            @if allows(frame, Access::Admin) { " For all others, " a href={ (super::editor::URL) "?" (ORIGIN) "=/configuration" } { "edit cluster.toml" } "." }
         }
         table.plain.stack.versions {
             thead { tr { @for name in ["Version", "Applied", "User", "Changes", "State"] { th scope="col" { (name) } } } }

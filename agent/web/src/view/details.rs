@@ -90,7 +90,7 @@ fn node_actions(scene: &Scene<'_>, n: &NodeStatus) -> Markup {
 }
 
 fn recent(scene: &Scene<'_>, events: &[EventRecord]) -> Markup {
-    let events = list(events, scene.snapshot.now_ms);
+    let events = list(events, None, scene.snapshot.now_ms);
     scene.part(
         "last",
         html! { section #last { h2 { "Recent events" } (events) } },
@@ -182,7 +182,7 @@ pub fn node(scene: &Scene<'_>, n: &NodeStatus, events: &[EventRecord]) -> Markup
         .filter(|c| c.subject == n.name && is_about_it(&c.kind));
     let title = html! {
         div #title.title {
-            p { a href="/nodes" { "Nodes" } }
+            p { a href="/" { "Services" } }
             h1 { (n.name) " " (of_node(status, n)) @if n.name == status.holder { " " span.tag { "VIP owner" } } }
             @for fault in faults { p { (prose(&fault.text)) } }
             @if scene.allows(Access::Operator) { (node_actions(scene, n)) }

@@ -4,13 +4,19 @@ use super::directory::{TEST_NAME, test_fields};
 use super::fields::{FieldError, Fields, hidden};
 use super::{Frame, page, prose};
 use crate::form::{Form, encoded};
+use crate::response::local_path;
 use ha_config_edit::{ChannelKind, EditForm, Field, Input, Job, Setting};
 use ha_core::state::trust::Access;
 use ha_proto::control::ApplyReply;
 use maud::{Markup, html};
 
+/// The query parameter with which a page confirms a new configuration version.
+pub const APPLIED: &str = "applied";
+/// The query parameter and the field that name the page on which a change began, if that is not
+/// the page that the navigation marks.
+pub const ORIGIN: &str = "origin";
+
 pub struct EditPage<'a> {
-    /// Cancelling leads to `frame.here`.
     pub frame: Frame<'a>,
     pub action: String,
     /// Each page submits all of these values again.
@@ -50,7 +56,7 @@ impl EditPage<'_> {
                 (hidden("token", self.frame.token))
                 @for (name, value) in self.state.iter().filter(|(name, _)| !is_shown(*name)) { (hidden(name, value)) }
                 (body)
-                p.buttons { (buttons) a.button href=(self.frame.here) { "Cancel" } }
+                p.buttons { (buttons) a.button href=(self.origin()) { "Cancel" } }
             }
         };
         page(
@@ -149,12 +155,19 @@ impl EditPage<'_> {
         self.render(review.title, &[], body, buttons)
     }
 
-    /// The page that confirms the change. A change applies only to the version that was reviewed,
+    /// The page to which Cancel and Apply return.
+    fn origin(&self) -> &str {
+        match self.state.get(ORIGIN) {
+            "" => self.frame.here,
+            named => local_path(named),
+        }
+    }
+
+    /// The URL that confirms the change. A change applies only to the version that was reviewed,
     /// so it has created the next one.
     pub fn applied_url(&self) -> String {
         let reviewed: u64 = self.state.get("version").parse().unwrap_or_default();
-        let (version, from) = (reviewed.saturating_add(1), encoded(self.frame.here));
-        format!("/edit/applied?version={version}&from={from}")
+        applied_url(self.origin(), reviewed.saturating_add(1))
     }
 
     pub fn retry(&self, why: &str) -> Markup {
@@ -216,19 +229,21 @@ fn introduction(job: &Job) -> Markup {
     }
 }
 
-/// Confirms a change. `back` is the text of the link to `frame.here`.
-pub fn applied(frame: Frame<'_>, version: u64, back: &str) -> Markup {
-    let main = html! {
-        section #applied .ask {
-            h1 { (frame.title) }
-            p.note.good role="status" { "The cluster stored it as configuration version " (version) "." }
-            p.buttons {
-                a.button.go href=(frame.here) { (back) }
-                a.button href="/configuration" { "View or roll back" }
+/// The URL of the page `origin` with the banner for `version`.
+pub fn applied_url(origin: &str, version: u64) -> String {
+    format!("{origin}?{APPLIED}={version}")
+}
+
+/// The banner that confirms a change.
+pub(super) fn applied(version: u64) -> Markup {
+    html! {
+        aside #applied aria-label="Confirmation" {
+            p.note.good role="status" {
+                strong { "The change was applied" } " as configuration version " (version) ". "
+                a href="/configuration" { "View or roll back" }
             }
         }
-    };
-    page(frame, main)
+    }
 }
 
 /// The comments of a template cite the vendor's documents, which does not help to judge a change.

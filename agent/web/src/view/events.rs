@@ -2,7 +2,7 @@
 
 use super::message::with_original;
 use super::states::{State, Tone};
-use super::{Frame, age, page, time};
+use super::{Frame, age, failover, page, time};
 use crate::form::{Form, encoded};
 use ha_admin_client::csv::BYTE_ORDER_MARK;
 use ha_admin_client::names::{event_text, is_server_title};
@@ -11,7 +11,7 @@ use ha_core::base::units::utc;
 use ha_core::model::Severity;
 use ha_core::state::events::EVENTS_MAX;
 use ha_core::state::events::label::label;
-use ha_proto::control::EventRecord;
+use ha_proto::control::{EventRecord, Failover};
 use maud::{Markup, html};
 use std::ops::Range;
 
@@ -70,6 +70,7 @@ fn badge(event: &EventRecord) -> State {
 pub fn events(
     frame: Frame<'_>,
     found: &[EventRecord],
+    reports: Option<&[Failover]>,
     query: &Form,
     has_quorum: bool,
     now_ms: u64,
@@ -112,7 +113,7 @@ pub fn events(
             @if is_server_title(grep) { p.quiet {
                 "This name finds only the server's health changes. For its other events, search for the identifier under Technical details."
             } }
-            (list(shown, now_ms))
+            (list(shown, reports, now_ms))
             @if found.len() > shown.len() { p.quiet { "Older events are not shown. Narrow the search, or export all " (found.len()) "." } }
         },
     )
@@ -129,16 +130,16 @@ pub fn events_csv(found: &[EventRecord]) -> String {
     file
 }
 
-pub fn list(events: &[EventRecord], now_ms: u64) -> Markup {
+pub fn list(events: &[EventRecord], reports: Option<&[Failover]>, now_ms: u64) -> Markup {
     html! {
         ol.events data-newest=(events.first().map_or(0, |e| e.seq)) {
-            @for event in events { (event_row(event, now_ms)) }
+            @for event in events { (event_row(event, reports, now_ms)) }
             @if events.is_empty() { li.quiet { "No events." } }
         }
     }
 }
 
-pub fn event_row(event: &EventRecord, now_ms: u64) -> Markup {
+pub fn event_row(event: &EventRecord, reports: Option<&[Failover]>, now_ms: u64) -> Markup {
     html! {
         li id={ "event-" (event.seq) } class={ "event k-" (event.kind) } {
             span.when { (time(event.at_ms)) }
@@ -146,6 +147,7 @@ pub fn event_row(event: &EventRecord, now_ms: u64) -> Markup {
             span.kind title=(printable(&event.kind)) { (label(&event.kind)) }
             div.what {
                 (with_original(event_text(event), "Technical details", &event.text))
+                (failover::report(event, reports))
                 @if !event.by.is_empty() { span.line.quiet { "User: " (printable(&event.by)) } }
             }
             span.quiet.ago { (age(event.at_ms, now_ms)) " ago" }

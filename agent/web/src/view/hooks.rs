@@ -5,7 +5,7 @@ use crate::snapshot::Snapshot;
 use ha_proto::control::{HookNode, HookStatus};
 use maud::{Markup, html};
 
-/// Renders the hooks. The section is hidden if none is configured.
+/// Renders the hooks. The folded section is hidden if none is configured.
 pub(super) fn hooks(snapshot: &Snapshot) -> Markup {
     let hooks = &snapshot.status.hooks;
     let rows = html! {
@@ -32,8 +32,8 @@ pub(super) fn hooks(snapshot: &Snapshot) -> Markup {
         }
     };
     html! {
-        section #hooks aria-labelledby="t-hooks" hidden[hooks.is_empty()] {
-            h2 #t-hooks { "Managed files" }
+        details #hooks .fold hidden[hooks.is_empty()] {
+            summary { "Managed files" }
             table.plain.stack {
                 thead { tr { @for name in ["Hook", "Node", "State", "File", "Listed nodes"] { th scope="col" { (name) } } } }
                 tbody { (rows) }

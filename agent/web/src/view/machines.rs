@@ -1,11 +1,11 @@
 //! The table of machines against services, under the virtual IPs that they share.
 
+use super::failover::OWNER_HISTORY;
 use super::scene::{Scene, button, node_link};
 use super::servers::entry;
 use super::states::{backends, of_node, of_virtual_ips};
-use super::{age, application, schedule};
+use super::{age, application, nodes, schedule};
 use crate::form::encoded;
-use crate::snapshot::Snapshot;
 use ha_admin_client::states::usability;
 use ha_core::state::trust::Access;
 use ha_proto::control::{NodeStatus, ServerStatus, StatusReply, VirtualIpStatus};
@@ -51,7 +51,7 @@ pub(super) fn machines(scene: &Scene<'_>) -> Markup {
     let is_complete = cells.sum::<usize>() >= status.servers.len();
     let table = html! {
         section #machines.card {
-            (heading(scene.snapshot))
+            (heading(scene))
             table {
                 thead { tr {
                     th scope="col" { "Machine" }
@@ -62,12 +62,14 @@ pub(super) fn machines(scene: &Scene<'_>) -> Markup {
                 tbody { @for row in &rows { (row.render(scene, &columns)) } }
             }
             @if !is_complete { p { a href="/statistics" { "All " (status.servers.len()) " servers" } } }
+            (nodes::notes(scene))
         }
     };
     scene.part("machines", table)
 }
 
-fn heading(snapshot: &Snapshot) -> Markup {
+fn heading(scene: &Scene<'_>) -> Markup {
+    let snapshot = scene.snapshot;
     let status = &snapshot.status;
     let vips = &status.virtual_ips;
     let shown: Vec<&str> = vips.iter().take(ADDRESSES_MAX).map(address).collect();
@@ -83,6 +85,7 @@ fn heading(snapshot: &Snapshot) -> Markup {
                     span.quiet { "last known owner: " (snapshot.last_owner) }
                 }
             }
+            @if scene.allows(Access::Admin) { a.button.small href="/join" { "Add node" } }
         }
     }
 }
@@ -210,7 +213,9 @@ impl<'a> Row<'a> {
                     }
                     span.line.quiet {
                         (self.remarks().join(" · "))
-                        @if is_owner && status.holder_since_ms > 0 { " · owner for " (age(status.holder_since_ms, scene.snapshot.now_ms)) }
+                        @if is_owner && status.holder_since_ms > 0 {
+                            " · " a href=(OWNER_HISTORY) title="Show the failovers" { "owner for " (age(status.holder_since_ms, scene.snapshot.now_ms)) }
+                        }
                     }
                     (schedule::summary(status, &self.machine.name))
                 }
@@ -234,6 +239,7 @@ impl<'a> Row<'a> {
         if let Some(node) = self.node {
             let socket = node.address.parse::<SocketAddr>();
             remarks.push(socket.map_or_else(|_| node.address.clone(), |at| at.ip().to_string()));
+            remarks.extend((!node.version.is_empty()).then(|| format!("agent {}", node.version)));
             remarks.extend((node.role == "witness").then(|| node.role.clone()));
         } else if self.awaits_its_node() {
             remarks.push("has not joined".to_owned());
@@ -275,6 +281,7 @@ impl<'a> Row<'a> {
                 @if is_out && has_deadline { a href={ "/patch/" (encoded(&machine.name)) } { "Progress" } }
                 @else if may_change && can_patch { (button("Patch", "patch", &machine.name, "small")) }
                 @if may_change && is_out { (button("Return", "return", &machine.name, "small go")) }
+                @if let Some(node) = self.node { (nodes::replace_button(scene, &node.name, "small")) }
             }
         }
     }

@@ -4,13 +4,13 @@ use crate::snapshot::Snapshot;
 use ha_proto::control::{MeshStatus, MeshWay};
 use maud::{Markup, html};
 
-/// Renders the section, which is hidden if no connectivity check has results.
+/// Renders the folded section, which is hidden if no connectivity check has results.
 pub(super) fn meshes(snapshot: &Snapshot) -> Markup {
     let all = snapshot.status.meshes.iter();
     let meshes: Vec<_> = all.filter(|mesh| mesh.nodes.len() > 1).collect();
     html! {
-        section #mesh aria-labelledby="t-mesh" hidden[meshes.is_empty() || snapshot.is_stale()] {
-            h2 #t-mesh { "Node connectivity" }
+        details #mesh .fold hidden[meshes.is_empty() || snapshot.is_stale()] {
+            summary { "Node connectivity" }
             @for mesh in meshes { (matrix(mesh)) }
         }
     }

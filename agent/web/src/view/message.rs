@@ -1,5 +1,6 @@
 //! Adapts a message that was written for a terminal to the browser.
 
+use super::failover::OWNER_HISTORY;
 use crate::form::encoded;
 use crate::manual::url_of;
 use ha_core::base::text::printable;
@@ -46,14 +47,14 @@ fn page_for(command: &str) -> Option<(String, &'static str)> {
     let words = Vec::from_iter(command.strip_prefix("ha-cli ")?.split(' '));
     let (url, text) = match words[..] {
         ["status"] => ("/", "the cluster status"),
-        ["failovers"] => ("/nodes#moves", "the VIP owner history"),
+        ["failovers"] => (OWNER_HISTORY, "the failovers"),
         ["events"] => ("/events", "the event log"),
         ["events", "--grep", word] => {
             return Some((format!("/events?grep={}", encoded(word)), "the event log"));
         }
         ["config", "history"] => ("/configuration", "the Configuration page"),
         ["notify", "test", _] => ("/alerts", "the test on the Alerts page"),
-        ["member", "remove", ..] => ("/nodes", "the node's Remove button"),
+        ["member", "remove", ..] => ("/#machines", "the node's Remove button"),
         ["ui", "enable", "--new-ca"] => ("/settings#certificate", "Create a new CA in Settings"),
         ["ui", "enable", "--certificate", ..] => {
             ("/settings#certificate", "Upload a certificate in Settings")
@@ -103,7 +104,7 @@ mod tests {
         let html = prose("<é> at 2026-12-29T01:14:08.046Z: see `ha-cli failovers`").into_string();
         assert_eq!(
             html,
-            r#"&lt;é&gt; at <time data-local datetime="2026-12-29T01:14:08Z">2026-12-29 01:14:08 UTC</time>: see <a href="/nodes#moves">the VIP owner history</a>"#
+            r#"&lt;é&gt; at <time data-local datetime="2026-12-29T01:14:08Z">2026-12-29 01:14:08 UTC</time>: see <a href="/events?grep=VIP+owner">the failovers</a>"#
         );
     }
 

@@ -49,7 +49,7 @@ pub fn progress(frame: Frame<'_>, machine: &Machine<'_>, status: &StatusReply) -
                 (MachinePhase::Draining, Some(at)) if machine.application().is_some() => p { "If another node can take over, the virtual IP moves by " (time(at)) ". You can leave this page." }
                 (MachinePhase::Draining, Some(at)) => p { "The remaining sessions are closed at " (time(at)) ". You can leave this page." }
                 (MachinePhase::Empty, _) => p { "Patch and restart the machine now. Return it to service when its application has started." }
-                (MachinePhase::OwnsVip | MachinePhase::NeededForQuorum, _) => p.note { "If this lasts, check that the other " a href="/nodes" { "nodes" } " are running and in service." }
+                (MachinePhase::OwnsVip | MachinePhase::NeededForQuorum, _) => p.note { "If this lasts, check that the other " a href="/#machines" { "nodes" } " are running and in service." }
                 (MachinePhase::Returning, _) => {
                     @if let Some(why) = status.return_obstacle() { p.note.bad { (prose(&cut_off_note(&why))) } }
                 }

@@ -1,5 +1,6 @@
 //! The card of a problem: what happened, what it means, what to do, and a button that leads there.
 
+use super::failover::OWNER_HISTORY;
 use super::graph::clock;
 use super::scene::server_url;
 use super::states::Tone;
@@ -77,8 +78,8 @@ fn links(status: &StatusReply, problem: &Problem, is_admin: bool) -> Vec<(String
     match problem.kind.as_str() {
         Problem::REJOIN if is_admin => status.awaited_nodes.iter().map(rejoin).collect(),
         Problem::NOT_JOINED if is_admin => link("Add node", "/join"),
-        Problem::REJOIN | Problem::NOT_JOINED => link("Show nodes", "/nodes"),
-        Problem::VIP_FLAPPING => link("Show failovers", "/nodes#moves"),
+        Problem::REJOIN | Problem::NOT_JOINED => link("Show nodes", "#machines"),
+        Problem::VIP_FLAPPING => link("Show failovers", OWNER_HISTORY),
         Problem::ALERTS_HELD => link("Show alerts", "/alerts"),
         Problem::FRONTEND_FULL => link("Show statistics", "/statistics"),
         Problem::TIMING_CHANGE => link("Show progress", "/settings/timing"),
@@ -109,7 +110,7 @@ fn links(status: &StatusReply, problem: &Problem, is_admin: bool) -> Vec<(String
             )
         }
         _ if is(&[QuorumLost, VipDown, VipUnreachable, RedundancyLost]) => {
-            link("Show nodes", "/nodes")
+            link("Show nodes", "#machines")
         }
         _ if is(&[ServerDown, DirectFailed, BackendDown, PortDown, ExtraActive]) => match status
             .servers
@@ -119,7 +120,7 @@ fn links(status: &StatusReply, problem: &Problem, is_admin: bool) -> Vec<(String
             Some(server) => link("Show server", &server_url(server)),
             None => link("Show servers", "#machines"),
         },
-        _ if is(&[PacketLoss]) => link("Show nodes", "/nodes"),
+        _ if is(&[PacketLoss]) => link("Show nodes", "#machines"),
         _ if is(&[ServerHung]) => {
             // An outage concerns all servers, although its subject names only the first.
             let path = port_of_subject(subject).filter(|_| problem.severity != "crit");
@@ -128,8 +129,8 @@ fn links(status: &StatusReply, problem: &Problem, is_admin: bool) -> Vec<(String
                 None => link("Show servers", "#machines"),
             }
         }
-        _ if is(&[Connectivity]) => link("Show connectivity", "/nodes#mesh"),
-        _ if is(&[HookFailed]) => link("Show managed files", "/nodes#hooks"),
+        _ if is(&[Connectivity]) => link("Show connectivity", "#mesh"),
+        _ if is(&[HookFailed]) => link("Show managed files", "#hooks"),
         _ if is(&[ChannelFailed]) => link("Show alerts", "/alerts"),
         _ if is(&[Uneven]) => {
             let is_running = status

@@ -52,7 +52,7 @@ pub fn confirm(
             }
             p.buttons {
                 @if obstacle.is_none() { button.go.danger { "Remove " (name) } }
-                a.button href="/nodes" { "Cancel" }
+                a.button href="/" { "Cancel" }
             }
         }
     };
@@ -97,7 +97,7 @@ pub fn removed(frame: Frame<'_>, name: &str, is_this_node: bool) -> Markup {
             pre.command { "systemctl disable --now ha-agent" }
             p { "A server that names " (name) " in the configuration stays down until you remove it on the Services page." }
             @if is_this_node { p.note { (name) " served this page. Open the web UI at the virtual IP to continue." } }
-            @else { p.buttons { a.button.go href="/nodes" { "Show the nodes" } a.button href="/" { "Show the services" } } }
+            @else { p.buttons { a.button.go href="/" { "Back to Services" } } }
         }
     };
     page(frame, main)

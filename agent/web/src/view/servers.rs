@@ -1,5 +1,6 @@
 //! A server's entry in the table of machines and on its node's page.
 
+use super::edit::ORIGIN;
 use super::scene::{Scene, button, is_out_alone, server_url};
 use super::states::{Tone, of_server};
 use super::{age, grouped, prose};
@@ -51,9 +52,11 @@ pub fn entry(scene: &Scene<'_>, server: &ServerStatus, caption: &str) -> Markup 
     }
 }
 
+/// The form that the server's page opens.
 pub fn edit_url(server: &ServerStatus) -> String {
     let (backend, name) = (encoded(&server.backend), encoded(&server.server));
-    format!("/edit/server?backend={backend}&name={name}")
+    let origin = encoded(&server_url(server));
+    format!("/edit/server?backend={backend}&name={name}&{ORIGIN}={origin}")
 }
 
 fn sessions(count: u64, is_lower_bound: bool) -> String {

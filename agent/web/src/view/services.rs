@@ -48,7 +48,10 @@ pub fn services(scene: &Scene<'_>) -> Markup {
     let heading = html! {
         div #services-head.head {
             h2 { "Services" }
-            @if scene.allows(Access::Admin) { a.button href="/edit/service" { "Add service" } }
+            p.buttons {
+                a href="/statistics" { "Statistics" }
+                @if scene.allows(Access::Admin) { a.button href="/edit/service" { "Add service" } }
+            }
         }
     };
     html! {
@@ -68,8 +71,11 @@ pub fn services(scene: &Scene<'_>) -> Markup {
                 } }
             }
         }
-        // It comes last, so that it never pushes a problem down the page.
+        // These come last, so that they never push a problem down the page.
         (super::checklist::checklist(scene))
+        (scene.part("tokens", super::tokens::unused(&scene.snapshot.tokens)))
+        (scene.part("mesh", super::mesh::meshes(scene.snapshot)))
+        (scene.part("hooks", super::hooks::hooks(scene.snapshot)))
     }
 }
 
@@ -167,7 +173,7 @@ fn fault_tolerance(status: &StatusReply, vip: &Endurance) -> Markup {
     }
 }
 
-pub(super) fn facts(snapshot: &Snapshot) -> Markup {
+fn facts(snapshot: &Snapshot) -> Markup {
     let s = &snapshot.status;
     let unknown = html! { strong.quiet { "Unknown" } };
     html! {

@@ -1,42 +1,15 @@
 //! The Settings page.
 
 use super::edit::{allows, sentence};
-use super::{Frame, certificate, directory, editor, page, prose};
+use super::{Frame, certificate, directory, page, prose};
 use crate::form::encoded;
-use ha_config_edit::{SPLIT_BRAIN_RISK, interval_label, policy_label, timing_label};
+use ha_config_edit::{SPLIT_BRAIN_RISK, policy_label, timing_label};
 use ha_core::base::time::format_duration;
 use ha_core::model::directory::Directory;
 use ha_core::model::{BackupSchedule, OnQuorumLoss, OwnerProbe, TimingSettings};
 use ha_core::state::trust::Access;
 use ha_proto::control::{StatusReply, WebUiStatusReply};
 use maud::{Markup, html};
-
-const LINKS: [(&str, &str, &str, Access); 4] = [
-    (
-        "/configuration",
-        "Configuration",
-        "Versions, differences and rollback",
-        Access::Viewer,
-    ),
-    (
-        editor::URL,
-        editor::TITLE,
-        "Settings that have no form",
-        Access::Admin,
-    ),
-    (
-        "/users",
-        "Users",
-        "Accounts, roles and passwords",
-        Access::Admin,
-    ),
-    (
-        "/audit",
-        "Audit log",
-        "Who changed what, and when",
-        Access::Viewer,
-    ),
-];
 
 pub struct Policies {
     pub timing: TimingSettings,
@@ -65,11 +38,6 @@ pub fn settings(
         @if !status.cut_off.is_empty() {
             p.note.bad { "This node cannot reach a leader, so the settings may be outdated and cannot be changed. " a href="/" { "Services" } " shows what to do." }
         }
-        ul.shortcuts { @for (url, name, about, role) in LINKS {
-            @if frame.visitor.is_some_and(|user| user.access >= role) {
-                li { a.card href=(url) { strong { (name) } span.quiet { (about) } } }
-            }
-        } }
         div.two.settings {
             @match policies {
                 Err(why) => { p.note { (prose(&sentence(why))) } }
@@ -115,10 +83,6 @@ pub fn settings(
                         (owner_probe(policies.owner_probe.as_deref()))
                     }
                 }
-                section.card #backups {
-                    div.head { h2 { "Scheduled backups" } (change("/edit/backups", "the scheduled backups")) }
-                    (backups(policies.backup.as_deref()))
-                }
                 section.card #directory {
                     h2 { "Active Directory" }
                     (directory::summary(policies.directory.as_deref(), may_change))
@@ -134,20 +98,6 @@ pub fn settings(
         }
     };
     page(frame, main)
-}
-
-fn backups(schedule: Option<&BackupSchedule>) -> Markup {
-    html! {
-        @if let Some(schedule) = schedule {
-            p {
-                strong { (interval_label(schedule)) }
-                span.line { "Each node keeps the last " (schedule.keep) "." }
-            }
-        } @else {
-            p { strong { "Off" } }
-        }
-        p.quiet { "A backup rebuilds the cluster after the loss of all nodes. A node with a schedule in its " code { "agent.toml" } " follows that instead." }
-    }
 }
 
 fn owner_probe(probe: Option<&OwnerProbe>) -> Markup {

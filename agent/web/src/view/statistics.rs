@@ -32,7 +32,10 @@ pub fn statistics(scene: &Scene<'_>, filter: &Filter, graphs: &Graphs) -> Markup
         }
     };
     html! {
-        div.head { h1 { "Statistics" } (views(filter)) }
+        div.title {
+            p { a href="/" { "Services" } }
+            div.head { h1 { "Statistics" } (views(filter)) }
+        }
         (scene.quorum_note())
         (scene.part("stats-note", note))
         // The graphs cover the whole cluster, so they would mislead above filtered rows.

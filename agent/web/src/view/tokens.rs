@@ -38,7 +38,7 @@ pub fn confirm(frame: Frame<'_>, token_id: &str, form_id: &str) -> Markup {
             h1 { (frame.title) }
             (hidden("token", frame.token)) (hidden("id", form_id))
             p { "No machine can then join with the token " code { (printable(token_id)) } ". The cluster's nodes are not affected." }
-            p.buttons { button.go { "Revoke" } a.button href="/nodes" { "Cancel" } }
+            p.buttons { button.go { "Revoke" } a.button href="/#tokens" { "Cancel" } }
         }
     };
     page(frame, main)

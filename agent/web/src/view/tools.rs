@@ -1,13 +1,23 @@
 //! The Tools page.
 
+use super::edit::allows;
 use super::fields::{Fields, hidden};
+use super::settings::Policies;
 use super::{Frame, page};
 use ha_admin_client::drill::StoredReport;
+use ha_config_edit::interval_label;
+use ha_core::model::BackupSchedule;
 use ha_core::state::trust::Access;
 use maud::{Markup, html};
 
-/// `backup` has the errors of the backup form.
-pub fn tools(frame: Frame<'_>, node: &str, backup: Fields<'_>, drills: &[StoredReport]) -> Markup {
+/// `backup` has the errors of the backup form. `policies` is `None` if they cannot be read.
+pub fn tools(
+    frame: Frame<'_>,
+    node: &str,
+    backup: Fields<'_>,
+    policies: Option<&Policies>,
+    drills: &[StoredReport],
+) -> Markup {
     let requires = |role: Access, controls: Markup| {
         html! {
             @if frame.visitor.is_none_or(|user| user.access < role) {
@@ -31,9 +41,10 @@ pub fn tools(frame: Frame<'_>, node: &str, backup: Fields<'_>, drills: &[StoredR
                         (backup.form_errors())
                         (backup.password("passphrase", "Passphrase", "At least 12 characters. Nobody can restore the backup without it.", "new-password"))
                         (backup.password("repeat", "Repeat the passphrase", "", "new-password"))
-                        p.buttons { button.go { "Download backup" } a.button href="/edit/backups" { "Schedule backups" } }
+                        p.buttons { button.go { "Download backup" } }
                     }
                 }))
+                @if let Some(policies) = policies { (schedule(frame, policies.backup.as_deref())) }
             }
             section.card #bundle {
                 h2 { "Support bundle" }
@@ -59,6 +70,21 @@ pub fn tools(frame: Frame<'_>, node: &str, backup: Fields<'_>, drills: &[StoredR
         (script())
     };
     page(frame, main)
+}
+
+fn schedule(frame: Frame<'_>, schedule: Option<&BackupSchedule>) -> Markup {
+    html! {
+        h3 { "Scheduled backups" }
+        p #backups {
+            @if let Some(schedule) = schedule {
+                strong { (interval_label(schedule)) "." } " Each node keeps the last " (schedule.keep) "."
+            } @else {
+                strong { "Off." }
+            }
+            span.line.quiet { "A node with a schedule in its " code { "agent.toml" } " follows that instead." }
+        }
+        @if allows(frame, Access::Admin) { p.buttons { a.button href="/edit/backups" { "Schedule backups" } } }
+    }
 }
 
 pub fn script() -> Markup {

@@ -131,7 +131,7 @@ fn set_up(ui: &WebUi, controller: &DomainController, server: &str) {
     ui.wait_for("#tested", "alice@example.test gets the admin role");
     ui.inspect("directory-review");
     ui.submit(&[]);
-    ui.follow("#applied a.go");
+    ui.wait_for("#applied", "The change was applied");
     ui.wait_for("#directory", "Print-Operators: operator");
     ui.inspect("directory-settings");
 }

@@ -158,6 +158,7 @@ fn services(cluster: &Cluster, ui: &WebUi) {
     ui.submit(&[]);
     ui.inspect("edit-review");
     confirm(ui, "Add a server on every node with the label print");
+    ui.wait_for("#service-lpd", "5012");
     ui.inspect("edit-applied");
     wait::until("the new service to answer", SOON, || {
         let address = SocketAddr::new(cluster.address().ip(), 5012);
@@ -183,8 +184,11 @@ fn services(cluster: &Cluster, ui: &WebUi) {
     ui.visit("/edit/server?backend=lpd&name=print-node-2");
     ui.follow("a.related");
     assert_eq!(ui.value("label"), "print");
-    ui.visit("/edit/server?backend=lpd&name=print-node-2");
+    ui.visit("/servers/lpd/print-node-2");
+    ui.follow("main a[href^='/edit/server']");
     apply(ui, &[("weight", "4")], "Change “Weight” to 4");
+    ui.wait_for("#admin-state", "weight 4");
+    assert_eq!(ui.run("return location.search"), "");
     ui.visit("/edit/server?backend=lpd&name=print-node-3");
     ui.follow("a.danger");
     assert_eq!(

@@ -78,5 +78,6 @@ fn a_draft_survives_until_it_is_applied() {
     ui.fill(&[("text", &original)]);
     submit("#changes", "spare");
     ui.submit(&[]);
+    ui.wait_for("#applied ~ main h1", "Settings");
     assert_eq!(active(&cluster).1, original);
 }

@@ -303,7 +303,7 @@ fn the_active_server_of_a_failover_only_cluster_is_patched() {
     for (path, words) in [
         ("/clients", "All clients go to node-1"),
         ("/statistics", "Standby"),
-        ("/nodes", "Standby"),
+        ("/", "Standby"),
     ] {
         ui.visit(path);
         ui.wait_for("main", words);

@@ -45,7 +45,6 @@ fn inspect_all(ui: &WebUi, state: &str) {
     for (name, path, words) in [
         ("statistics", "/statistics", "terminal-servers"),
         ("haproxy-view", "/statistics?view=haproxy", "LbTot"),
-        ("nodes", "/nodes", "VIP owner history"),
         ("availability", "/availability", "Availability in"),
         ("node", "/nodes/node-2", "terminal-servers"),
         ("server", &format!("/servers/{SERVER}"), "Admin state"),
@@ -107,13 +106,17 @@ fn times_are_local(ui: &WebUi) {
 
 fn the_menu_and_the_filters_work_on_a_phone(ui: &WebUi) {
     ui.look_as(390, 800, "light");
-    for (path, field) in [("/statistics", "scope"), ("/events", "grep")] {
+    for (tab, link, field) in [
+        ("/", "main a[href='/statistics']", "scope"),
+        ("/events", ".pages a[href='/events']", "grep"),
+    ] {
         ui.click(".menu summary");
         ui.keep_picture("menu-390");
-        ui.follow(&format!("nav a[href='{path}']"));
+        ui.follow(&format!("header nav a[href='{tab}']"));
+        ui.follow(link);
         ui.fill(&[(field, HOSTILE)]);
         ui.follow("form.options button");
-        assert!(!ui.has("#hostile") && ui.value(field) == HOSTILE, "{path}");
+        assert!(!ui.has("#hostile") && ui.value(field) == HOSTILE, "{link}");
     }
     ui.look_as(1440, 1200, "light");
 }
@@ -194,13 +197,18 @@ fn the_pages_follow_the_cluster_into_an_outage() {
     ui.base = at_standby;
     ui.sign_in("operator");
     assert!(ui.has("a[href*='do=patch']") && !ui.has("a[href^='/edit']"));
-    ui.visit("/nodes");
-    ui.click("#moves summary");
+    ui.follow("#machines .owner a[href^='/events']");
+    ui.click(".course summary");
+    ui.inspect("failovers");
+    ui.visit("/#mesh");
+    assert!(ui.has("#mesh[open]"));
+    ui.visit("/nodes/node-1");
+    ui.click("#technical summary");
     for node in (1..=3).filter(|node| *node != standby) {
         cluster.kill_process(node);
     }
     ui.wait_for("#quorum", "last known state");
-    assert!(ui.has("#moves details[open]"));
+    assert!(ui.has("#technical[open]"));
     inspect_all(&ui, "no-quorum");
     ui.wait_for(
         "#verdict[data-health=critical]",
@@ -259,7 +267,7 @@ fn the_remaining_pages_are_usable_in_an_outage() {
     cluster.kill_process(2);
     ui.visit("/");
     ui.wait_for("#verdict[data-health=warning]", "node-2");
-    inspect("node-lost", &["/", "/nodes", "/nodes/node-2"]);
+    inspect("node-lost", &["/", "/nodes/node-2"]);
     cluster.restore(2);
     cluster.wait_for_all_serving();
 
@@ -282,6 +290,8 @@ fn the_remaining_pages_are_usable_in_an_outage() {
             "/configuration",
             "/users",
             "/tools",
+            "/settings",
+            "/audit",
             "/join",
             "/patch/node-2",
         ],

@@ -7,7 +7,7 @@ use crate::offload::offload;
 use crate::pages::configuration::{active, stored};
 use crate::request::PageRequest;
 use crate::response::{self, HttpResponse, status_of};
-use crate::view::edit::{EditPage, Review, allows};
+use crate::view::edit::{EditPage, ORIGIN, Review, allows};
 use crate::view::editor::{Feedback, TEXT, TITLE, TOO_LARGE, URL, editor, fits};
 use ha_config_edit::{FILE, changed_lines, with_endings_of};
 use ha_core::state::trust::Access;
@@ -31,6 +31,12 @@ pub async fn show(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
     let mut state = Form::default();
     state.set("version", active.version.to_string());
     state.set(TEXT, active.text);
+    // The navigation marks the editor itself, which would hide that the change is complete.
+    let origin = match request.form.get(ORIGIN) {
+        "" => "/settings",
+        named => named,
+    };
+    state.set(ORIGIN, origin);
     Ok(Draft { request, state }.editor(StatusCode::OK, Feedback::None))
 }
 
@@ -57,7 +63,7 @@ struct Draft<'a> {
 impl Draft<'_> {
     fn page(&self) -> EditPage<'_> {
         EditPage {
-            frame: self.request.caller.frame(TITLE, "/settings"),
+            frame: self.request.caller.frame(TITLE, URL),
             action: URL.to_owned(),
             state: &self.state,
         }

@@ -32,6 +32,7 @@ async fn post_to(
         token: "token".to_owned(),
         is_anonymous: false,
         cluster: String::new(),
+        applied: None,
     };
     let host: Arc<dyn Host> = agent.clone();
     let request = PageRequest {
@@ -60,7 +61,7 @@ async fn a_bad_passphrase_creates_no_backup_and_is_not_sent_back() {
     ] {
         let (page, calls) = post(backup, Access::Admin, form).await;
         assert!(page.contains(error) && !page.contains("horse"), "{page}");
-        assert!(calls.is_empty(), "{calls:?}");
+        assert!(!calls.contains(&"Backup".to_owned()), "{calls:?}");
     }
 }
 

@@ -45,6 +45,7 @@ async fn each_subject_is_on_its_page() {
         "2 of 2 up",
         "id=\"machine-node-2\"",
         "tag\">VIP owner",
+        "spoc-knows-management",
     ] {
         assert!(first.contains(part), "{part}: {first}");
     }
@@ -53,8 +54,7 @@ async fn each_subject_is_on_its_page() {
         ("/statistics", "Failed connections"),
         ("/statistics?view=haproxy", "LbTot"),
         ("/?scope=primary-1&up=1", "ts/Backend"),
-        ("/nodes", "spoc-knows-management"),
-        ("/nodes", "&lt;b&gt;elected"),
+        ("/events", "&lt;b&gt;elected"),
         ("/nodes/node-1", "Fence"),
         ("/nodes/node-1", "epoch"),
     ] {
@@ -117,6 +117,7 @@ async fn each_machine_has_one_row_and_one_patch_button() {
             }
         }
         let page = page(&agent, "/", Access::Operator).await;
+        let (page, _) = page.split_once("</table>").unwrap();
         for (part, times) in [
             ("id=\"machine-", 4),
             ("scope=\"col\"", columns),

@@ -28,7 +28,7 @@ async fn settings_offers_what_the_role_allows() {
     for role in [Access::Viewer, Access::Operator, Access::Admin] {
         let page = get(&MockAgent::new(), "/settings", role).await;
         for (link, needs) in [
-            ("/audit", Access::Viewer),
+            ("/alerts", Access::Viewer),
             ("/settings/ca", Access::Operator),
             ("/settings/certificate/", Access::Admin),
             ("/edit/", Access::Admin),
@@ -112,7 +112,7 @@ async fn only_the_admin_of_an_unfinished_new_cluster_gets_the_checklist() {
 async fn a_node_from_before_a_recovery_rejoins_or_is_removed() {
     let agent = MockAgent::new();
     agent.status.lock().unwrap().awaited_nodes = vec!["node-3".into()];
-    let page = get(&agent, "/nodes", Access::Admin).await;
+    let page = get(&agent, "/", Access::Admin).await;
     assert!(
         page.contains("Rejoin node-3") && page.contains("/nodes/node-3/remove"),
         "{page}"

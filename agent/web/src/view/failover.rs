@@ -1,0 +1,47 @@
+//! The report of a failover, which is shown with its event.
+
+use super::prose;
+use ha_admin_client::vip_moves;
+use ha_core::base::units::{count, measured};
+use ha_proto::control::{EventRecord, Failover};
+use maud::{Markup, html};
+
+/// The events about the VIP owner.
+pub(super) const OWNER_HISTORY: &str = "/events?grep=VIP+owner";
+
+/// Renders the report of a change of the VIP owner, and nothing for any other event. `reports` is
+/// `None` on a page that has not fetched them.
+pub(super) fn report(event: &EventRecord, reports: Option<&[Failover]>) -> Markup {
+    // The kind of an owner change covers other events too.
+    if event.kind != "holder" || !event.text.contains(vip_moves::EPOCH) {
+        return html! {};
+    }
+    let link = html! { a.line href=(OWNER_HISTORY) { "Show the downtime" } };
+    let Some(reports) = reports else {
+        return link;
+    };
+    // The event and its report have the same timestamp.
+    let found = reports
+        .iter()
+        .find(|f| f.kind == event.kind && f.at_ms == event.at_ms);
+    match found {
+        Some(f) if f.gap_ms.is_some() || f.told => timeline(f),
+        // The report is complete a few seconds after its event.
+        Some(_) => link,
+        None => html! {},
+    }
+}
+
+fn timeline(f: &Failover) -> Markup {
+    let gap = f.gap_ms.map_or_else(|| "not measured".to_owned(), measured);
+    html! {
+        details.course {
+            summary { "Downtime " (gap) @if let Some(n) = f.sessions_lost { ", " (count(n.into(), "session")) " lost" } }
+            table { tbody { @for line in &f.lines { tr {
+                td.quiet { (line.after_ms) " ms" }
+                td { b { (line.node) } " " (prose(&line.text)) }
+            } } } }
+            @if !f.unheard.is_empty() { p.quiet { "No data from: " (f.unheard.join(", ")) } }
+        }
+    }
+}
