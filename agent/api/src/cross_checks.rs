@@ -55,8 +55,14 @@ pub(crate) struct LocalDigests {
     wanted: BTreeSet<String>,
 }
 
-/// Warns of labels that the configuration uses and no node has.
-pub(crate) fn unused_labels(facts: &Facts, written: &ClusterConfig) -> Vec<String> {
+/// A label that the configuration uses and no member has.
+pub(crate) struct UnusedLabel {
+    pub(crate) warning: String,
+    /// A node that has yet to rejoin had the label.
+    pub(crate) awaits_rejoin: bool,
+}
+
+pub(crate) fn unused_labels(facts: &Facts, written: &ClusterConfig) -> Vec<UnusedLabel> {
     let backends = written.backends.iter();
     let servers = backends.flat_map(|b| b.servers.iter().map(move |s| (b, s)));
     let servers = servers
@@ -68,8 +74,15 @@ pub(crate) fn unused_labels(facts: &Facts, written: &ClusterConfig) -> Vec<Strin
     let checks = checks.filter(|same| !facts.config.consistency_checks.contains(same));
     let checks = checks.map(|s| (format!("consistency check {}", s.name), &s.label));
     let all = servers.chain(meshes).chain(checks);
-    all.filter_map(|(what, label)| Some(format!("{what}: {}", unknown_label(facts, label)?)))
-        .collect()
+    let awaited = facts.awaited_members();
+    all.filter_map(|(what, label)| {
+        let mut former = awaited.values().map(|(_, former)| &former.node_labels);
+        Some(UnusedLabel {
+            warning: format!("{what}: {}", unknown_label(facts, label)?),
+            awaits_rejoin: former.any(|of| of.labels.contains(label)),
+        })
+    })
+    .collect()
 }
 
 /// If no node has `label`, says so and lists the labels that the nodes have.
@@ -119,7 +132,9 @@ pub(crate) fn cross_check_conditions(facts: &Facts, snapshot: &ControllerStatus)
         ))
     });
     let lost = unused_labels(facts, facts.written()).into_iter();
-    let lost = lost.map(Condition::advisory);
+    // The status lists the others as symptoms of the recovery.
+    let lost = lost.filter(|label| !label.awaits_rejoin);
+    let lost = lost.map(|label| Condition::advisory(label.warning));
     lost.chain(ways).chain(copies).collect()
 }
 

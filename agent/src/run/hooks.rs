@@ -1,6 +1,7 @@
 //! Edits the managed configuration files on this machine. `ha_core::control::hooks` decides when,
 //! and `ha_hook_files` how.
 
+use ha_api::NoListedNode;
 use ha_api::context::Context;
 use ha_config::{AgentConfig, FileConfig};
 use ha_core::base::sync::lock;
@@ -157,10 +158,7 @@ impl ManagedFiles {
         let (file, old) = self.file(hook)?;
         let named = named(facts, hook);
         if named.is_empty() {
-            return Err(format!(
-                "no node has the label {}, so the file is left unchanged",
-                hook.of
-            ));
+            return Err(NoListedNode(hook).text());
         }
         let editor = file.editor.as_ref().ok_or_else(|| {
             format!(

@@ -125,7 +125,7 @@ fn a_restored_cluster_keeps_its_identity() {
         "{status:?}"
     );
     let text = cluster.cli(&["status"]).expect("a status");
-    assert!(!text.contains("ha-agent rejoin"), "all are back: {text}");
+    assert!(!text.contains("was recovered on"), "all are back: {text}");
     let (program, client) = (cli_program(), cluster.topology().client(1));
     client
         .run(&[&program, "--context", &context, "status"], BOUND)

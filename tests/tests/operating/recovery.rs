@@ -336,9 +336,7 @@ fn an_export_without_a_majority_is_restored_with_its_bindings() {
     for (lost, awaited) in [("node-1", "node-1, node-2"), ("node-2", "node-2")] {
         let status = cluster.cli(&["status"]).expect("a status");
         assert!(
-            status.contains(&format!(
-                "rejoin` on {awaited}, or `ha-cli token create --replace"
-            )),
+            status.contains(&format!("rejoin {awaited}: `ha-cli token create --replace")),
             "{status}"
         );
         let remove = ["member", "remove", lost, "--yes"];

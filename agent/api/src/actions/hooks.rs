@@ -6,6 +6,7 @@ use crate::cross_checks::unknown_label;
 use ha_core::control::hooks::{
     self, INSPECT_INTERVAL, NodeDetails, SettleTimer, awaited_nodes, is_written_on, listed_nodes,
 };
+use ha_core::model::Hook;
 use ha_core::state::Facts;
 use ha_core::state::command::Command;
 use ha_core::state::hooks::HookCommand;
@@ -18,6 +19,35 @@ use std::time::Duration;
 const PROPOSED_WITHIN: Duration = Duration::from_secs(5);
 /// Delay after a rejected proposal, for example while another node is in maintenance.
 const AGAIN: Duration = Duration::from_secs(10);
+
+/// The fault of a hook whose file would list no node.
+///
+/// A report carries a hook's fault only as text, so this type both writes and recognises it.
+pub struct NoListedNode<'a>(pub &'a Hook);
+
+impl NoListedNode<'_> {
+    pub fn text(&self) -> String {
+        format!(
+            "no node has the label {}, so the file is left unchanged",
+            self.0.of
+        )
+    }
+}
+
+/// Whether the hook fails only because all nodes that it lists have yet to rejoin.
+pub(crate) fn only_awaits_rejoin(facts: &Facts, snapshot: &ControllerStatus, hook: &Hook) -> bool {
+    let last_turn = facts.hooks.get(&hook.name);
+    let has_stopped = last_turn.is_some_and(|turn| !turn.failed.is_empty());
+    if has_stopped || awaited_nodes(facts, hook).is_empty() {
+        return false;
+    }
+    let expected = NoListedNode(hook).text();
+    let reports = snapshot.reports.iter();
+    reports
+        .filter(|(node, _)| is_written_on(facts, hook, **node))
+        .filter_map(|(_, report)| report.details.hooks.get(&hook.name))
+        .all(|reported| reported.problem.is_empty() || reported.problem == expected)
+}
 
 pub(crate) fn hook_statuses(facts: &Facts, snapshot: &ControllerStatus) -> Vec<pb::HookStatus> {
     let hooks = facts.config.hooks.iter();

@@ -75,7 +75,8 @@ pub(crate) fn apply_notes(facts: &Facts, file: &ClusterFile, now: &LiveState) ->
     );
     all.extend(secret_notes(facts, new));
     all.extend(hook_notes(facts, new));
-    all.extend(unused_labels(facts, written));
+    let unused = unused_labels(facts, written).into_iter();
+    all.extend(unused.map(|label| label.warning));
     if let Some(more) = all.len().checked_sub(NOTES_MAX).filter(|n| *n > 0) {
         all.truncate(NOTES_MAX);
         all.push(format!("and {more} more"));

@@ -3,6 +3,7 @@
 use super::starts;
 use crate::context::quorum::{ControllerStatus, majority_needed};
 use crate::counters::recent::{Fault, RecentFaults};
+use crate::cross_checks::unused_labels;
 use ha_core::base::network::StrayNetmask;
 use ha_core::base::time::Timestamp;
 use ha_core::control::conditions::ConditionKind::Advisory;
@@ -39,7 +40,12 @@ pub(super) fn explained_advisories(facts: &Facts, snapshot: &ControllerStatus) -
         Some(Symptom::warning(ProblemKind::NotJoined, &server, text))
     });
     let of_cluster = [recovery_warning(facts), timing_warning(facts, snapshot)];
-    unplaced.chain(of_cluster.into_iter().flatten()).collect()
+    let labels = unused_labels(facts, facts.written()).into_iter();
+    let labels = labels.filter(|label| label.awaits_rejoin);
+    let labels = labels.map(|label| dated(ProblemKind::Rejoin, None, label.warning));
+    // The first symptom of a problem is its cause, so the recovery precedes the labels.
+    let of_cluster = of_cluster.into_iter().flatten();
+    unplaced.chain(of_cluster).chain(labels).collect()
 }
 
 fn dated(kind: impl Into<ProblemKind>, since: Option<Timestamp>, text: String) -> Symptom {
@@ -165,7 +171,7 @@ fn recovery_warning(facts: &Facts) -> Option<Symptom> {
     let names: Vec<&str> = facts.awaited_members().into_keys().collect();
     let recovery = facts.recovery.as_ref().filter(|_| !names.is_empty())?;
     let text = format!(
-        "generation {}: the cluster was recovered on {} at {}; run `ha-agent rejoin` on {}, or `ha-cli token create --replace NAME` for a new machine; run `ha-cli member remove NAME` only for a node that will not be replaced",
+        "generation {}: the cluster was recovered on {} at {}; rejoin {}: `ha-cli token create --replace NAME` prints the command for the old machine or a new one; run `ha-cli member remove NAME` only for a node that will not be replaced",
         recovery.generation,
         recovery.by,
         recovery.at,

@@ -1,11 +1,13 @@
 //! The problems of whole nodes: lost quorum, and a node that is missing.
 
 use super::{Grouping, highest, listed, paragraph, words};
+use crate::actions::hooks::only_awaits_rejoin;
 use crate::status::{any_of, starts};
 use ha_core::base::time::Timestamp;
 use ha_core::control::conditions::ConditionKind::{
-    AdapterFault, Advisory, BackendDown, BackupFailed, DirectFailed, DiskFault, NodeDown,
-    NodeIneligible, NodeOverdue, NodeStale, PacketLoss, QuorumLost, RedundancyLost, ServerDown,
+    AdapterFault, Advisory, BackendDown, BackupFailed, DirectFailed, DiskFault, HookFailed,
+    NodeDown, NodeIneligible, NodeOverdue, NodeStale, PacketLoss, QuorumLost, RedundancyLost,
+    ServerDown,
 };
 use ha_core::control::problem::{Card, ProblemKind, Symptom};
 use ha_core::control::quorum_advice::slow_disk_advice;
@@ -103,15 +105,32 @@ impl Grouping<'_> {
         let names = listed(&status.awaited_nodes);
         let mut symptoms = self.take(ProblemKind::Rejoin, "");
         let effect = self.take_consequences(&status.awaited_nodes, &mut symptoms);
+        let hooks = self.take_waiting_hooks(&mut symptoms);
         let mut card = words(
             format!("The cluster was recovered without {names}."),
-            effect,
+            paragraph([effect, hooks]),
             format!(
                 "Rejoin {names}. A new machine can take the place of a lost one. Keep the old agents stopped until then, because they could also answer for the virtual IP."
             ),
         );
         card.command = format!("ha-cli token create --replace {first}");
         self.report(ProblemKind::Rejoin, first, symptoms, card);
+    }
+
+    /// Adds the hooks that wait for nodes to rejoin to `symptoms`, and describes their effect.
+    fn take_waiting_hooks(&mut self, symptoms: &mut Vec<Symptom>) -> String {
+        let facts = self.facts;
+        let mut waiting = Vec::new();
+        for hook in &facts.config.hooks {
+            if only_awaits_rejoin(facts, self.snapshot, hook) {
+                waiting.extend(self.take(HookFailed, &hook.name));
+            }
+        }
+        if waiting.is_empty() {
+            return String::new();
+        }
+        symptoms.extend(waiting);
+        "The application's list of servers is not updated meanwhile.".to_owned()
     }
 
     /// The nodes that have servers in the configuration, but are not members.

@@ -222,11 +222,7 @@ impl Grouping<'_> {
             HookFailed => words(
                 format!("The managed file of hook {subject} was not rolled out."),
                 "The application may have an outdated list of servers.",
-                if self.status.awaited_nodes.is_empty() {
-                    "Correct this fault."
-                } else {
-                    "Rejoin the missing nodes, because the hook may need their labels. If the fault remains, correct it."
-                },
+                "Correct this fault.",
             ),
             DirectFailed => words(
                 format!(
