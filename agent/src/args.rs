@@ -180,8 +180,9 @@ pub enum AgentCommand {
     ///
     /// Use this only if the other nodes are lost for good: restarting them loses nothing. Power
     /// them off and stop this node's agent first. The node keeps its data and gets a new ID;
-    /// changes that it had not received are lost. Add the other nodes again with `ha-agent rejoin`.
-    /// If this node's agent runs, `ha-cli recover` needs no stop.
+    /// changes that it had not received are lost. For each other node, `ha-cli token create --replace
+    /// NAME` then prints the command that brings it back. If this node's agent runs, `ha-cli
+    /// recover` needs no stop.
     #[command(after_help = examples(RECOVER_EXAMPLES))]
     Recover(RecoverArgs),
     /// Bring this node back after it lost its data or the cluster was recovered without it.

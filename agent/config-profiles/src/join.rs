@@ -47,7 +47,7 @@ pub struct JoinCommand<'a> {
 }
 
 impl JoinCommand<'_> {
-    /// The command for a new or reinstalled machine.
+    /// The command for a new machine. With `replaces`, it suits the lost node's own machine too.
     pub fn setup(&self, shell: Shell) -> String {
         let (role, profile) = match self.is_witness {
             true => ("witness", ""),
@@ -68,7 +68,7 @@ impl JoinCommand<'_> {
         format!("ha-agent setup{replace}{}", words.collect::<String>())
     }
 
-    /// The command for a machine that still has its `agent.toml`.
+    /// The released field `rejoin` of `ha-cli token create --output json`.
     pub fn rejoin(&self, shell: Shell) -> String {
         let (member, token) = (shell.quote(self.member), shell.quote(self.token));
         format!("ha-agent rejoin {member} --token {token}")

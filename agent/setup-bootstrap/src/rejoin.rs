@@ -27,13 +27,16 @@ pub async fn rejoin(
     token: &Token,
     id: Option<NodeId>,
 ) -> Result<RejoinOutcome, BootstrapError> {
+    // Staging would discard the new data of an interrupted swap.
+    staging::finish(&config.data_dir)?;
     check_stopped(&config.data_dir)?;
     Identity::make_directory(&config.data_dir)?;
     let staged = AgentConfig {
         data_dir: staging::stage(&config.data_dir)?,
         ..config.clone()
     };
-    let joined = join_as(&staged, address, token, id, JoinMode::Member, None).await?;
+    let joined = join_as(&staged, address, token, id, JoinMode::Member, None).await;
+    let joined = joined.inspect_err(|_| drop(ha_os::fs::remove_dir_all(&staged.data_dir)))?;
     let kept = staging::commit(&config.data_dir, wall_now())?;
     Ok(RejoinOutcome { joined, kept })
 }

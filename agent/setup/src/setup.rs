@@ -6,12 +6,15 @@
 //!   machine --survey--> Machine ----------------------+                    +-- failure: undo
 //! ```
 //!
+//! With `--replace`, `existing` takes the request and the node from an `agent.toml` that is there.
+//!
 //! `mode`, `node`, `plan` and `grants` are pure. Nothing changes on the machine before `apply`.
 
 mod apply;
 mod change;
 mod cluster;
 pub mod error;
+mod existing;
 mod firewall;
 mod grants;
 mod mode;
@@ -60,14 +63,25 @@ pub struct Report {
 /// lists whatever could not be undone.
 pub async fn run(options: Options, json: bool) -> Result<Report, SetupError> {
     let terminal = Terminal::new(json);
-    let layout = survey::layout();
+    let mut layout = survey::layout();
     if !options.dry_run && !platform::is_administrator() {
         return Err(SetupError::NotAdministrator);
     }
-    let existing = survey::read_if_exists(&layout.config)?;
-    let request = resolve::request(&options, &layout, existing.as_deref(), terminal).await?;
-    let node = node::describe(&request, &layout)?;
-    let mut machine = survey::machine(&node.config, &layout, existing)?;
+    let agent_toml = survey::read_if_exists(&layout.config)?;
+    let (request, node) = match existing::node(&options, agent_toml.as_deref()) {
+        Some(node) => {
+            layout.data_dir.clone_from(&node.config.data_dir);
+            let request = existing::request(&options, &layout, &node.config).await?;
+            (request, node)
+        }
+        None => {
+            let request =
+                resolve::request(&options, &layout, agent_toml.as_deref(), terminal).await?;
+            let node = node::describe(&request, &layout)?;
+            (request, node)
+        }
+    };
+    let mut machine = survey::machine(&request, &node.config, &layout, agent_toml)?;
     if !options.skip_firewall {
         machine.firewall = survey::firewall(&request, &node.config)?;
         machine.closed_local_ports = survey::closed_local_ports(&request, &node.config)?;

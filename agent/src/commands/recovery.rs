@@ -78,7 +78,7 @@ pub async fn restore(args: RestoreArgs, output: Output) -> Result<(), BoxError> 
         )
     };
     let message = format!(
-        "restored cluster {cluster} ({}); this node is {} ({})\nthe backup is {hours} h old. {users}\nnext: {}\nthen run `ha-agent rejoin` on each other node, or `ha-agent setup` on its replacement: `ha-cli token create --replace NAME` prints both commands",
+        "restored cluster {cluster} ({}); this node is {} ({})\nthe backup is {hours} h old. {users}\nnext: {}\nthen bring back each other node: `ha-cli token create --replace NAME` prints the command for its old machine or a new one",
         identity.cluster_id,
         agent.name,
         identity.node_id,
@@ -164,8 +164,7 @@ pub async fn recover(args: RecoverArgs, output: Output) -> Result<(), BoxError> 
     let done = stopped.recover(&agent, id).await?;
     let others: Vec<String> = others.into_iter().collect();
     let mut message = format!(
-        "recovered cluster {cluster} as generation {}, with {} ({}) as its only member and {}\nchanges made after {at} (Raft log index {index}) are lost\nthe previous data is in {}\nnext: {}\nthen run `ha-agent rejoin` on {}, with \
-         a token from `ha-cli token create --replace NAME` on this node, which also prints the command for a new machine\nwarning: until they have rejoined, do not start their agents while this node is off or unreachable, or they could cause a split brain",
+        "recovered cluster {cluster} as generation {}, with {} ({}) as its only member and {}\nchanges made after {at} (Raft log index {index}) are lost\nthe previous data is in {}\nnext: {}\nthen bring back {}: `ha-cli token create --replace NAME` prints the command for the old machine or a new one\nwarning: until they have rejoined, do not start their agents while this node is off or unreachable, or they could cause a split brain",
         done.identity.generation,
         agent.name,
         done.identity.node_id,

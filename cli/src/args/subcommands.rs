@@ -72,7 +72,7 @@ pub enum TokenCommand {
         /// Role of the node that may join with it
         #[arg(long, default_value = "server", value_parser = ["server", "witness"])]
         role: String,
-        /// Print the commands that replace or rejoin this lost node; a member keeps its role
+        /// Print the command that replaces or rejoins this lost node; a member keeps its role
         #[arg(long, value_name = "NODE")]
         replace: Option<String>,
         /// Show the progress until the node has joined and its servers are UP

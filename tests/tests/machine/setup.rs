@@ -2,6 +2,7 @@
 //! firewalls.
 
 mod guides;
+mod rejoin;
 mod replacement;
 mod restore;
 mod walkthrough;

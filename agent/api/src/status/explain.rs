@@ -151,7 +151,7 @@ fn why_candidate(facts: &Facts, snapshot: &ControllerStatus, m: &Member) -> Stri
         return "would take over".to_owned();
     }
     if snapshot.fenced.contains(&m.id) || snapshot.has_lost_its_log.contains(&m.id) {
-        return "cannot take over: its data is stale; run `ha-agent rejoin` on it".to_owned();
+        return "cannot take over: its data is stale, so it must rejoin".to_owned();
     }
     if snapshot.raft.learners.contains(&m.id) && !facts.survivors_possible() {
         return "cannot take over: a learner, not a voter".to_owned();

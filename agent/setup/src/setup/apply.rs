@@ -21,6 +21,8 @@ use ha_os::fs::FileMode;
 use ha_os::process::StopSignal;
 use ha_os::service::{self, COMMANDS, Status};
 use ha_proto::control::StatusReply;
+use ha_setup_bootstrap::BootstrapError;
+use ha_trust::token::Token;
 use std::path::Path;
 use std::time::Duration;
 
@@ -46,7 +48,7 @@ pub(super) struct Work<'a> {
 #[derive(Default)]
 struct Progress {
     undos: Vec<Undo>,
-    /// This run has begun to create, join or restore the cluster.
+    /// This run has begun to create, join or restore the cluster, or may have rejoined it.
     entered: bool,
     /// The agent has run, so the cluster may have made it a voter.
     started: bool,
@@ -91,6 +93,10 @@ impl Work<'_> {
     ) -> Result<(), StepError> {
         let undos = &mut progress.undos;
         match action {
+            Action::Stop => {
+                undos.extend((service::query()? == Status::Running).then_some(Undo::Start));
+                service::stop()?;
+            }
             Action::Preflight if self.skip_preflight => note("skipped"),
             Action::Preflight => self.preflight().await?,
             Action::Install => self.install(undos)?,
@@ -143,6 +149,12 @@ impl Work<'_> {
             Action::Web(web) => {
                 let run = |commands: &[Reversible]| run_each(commands, undos);
                 progress.web = web.apply(&self.node.config, self.layout, run).await;
+            }
+            Action::Enter
+                if self.request.rejoins()
+                    && let Membership::Join { address, token } = &self.request.membership =>
+            {
+                self.rejoin(address, token, progress).await?;
             }
             Action::Enter => {
                 let data_dir = &self.layout.data_dir;
@@ -242,7 +254,10 @@ impl Work<'_> {
                 // A later step grants these permissions.
                 Verdict::Warning if finding.check == "hooks" => {}
                 Verdict::Warning if finding.check == "offloads" && self.disables_rsc => {}
-                Verdict::Warning if finding.check != preflight::ANNOUNCE_CHECK => {
+                // The remedy needs a reboot, which would prolong the absence of a node that rejoins.
+                Verdict::Warning
+                    if finding.check != preflight::ANNOUNCE_CHECK || self.request.rejoins() =>
+                {
                     note(&finding.to_string())
                 }
                 Verdict::Warning | Verdict::Failed => {
@@ -319,10 +334,42 @@ impl Work<'_> {
         Ok(())
     }
 
+    /// Records no undo: the previous data stays in place until the cluster has admitted the node,
+    /// and is of no use to the agent after that.
+    async fn rejoin(
+        &self,
+        address: &str,
+        token: &Token,
+        progress: &mut Progress,
+    ) -> Result<(), StepError> {
+        let config = &self.node.config;
+        ha_os::fs::set_private_umask();
+        ha_os::fs::prepare_service_data(&config.data_dir).map_err(about(&config.data_dir))?;
+        let result = ha_setup_bootstrap::rejoin(config, address, token, None).await;
+        progress.entered = !matches!(
+            result,
+            Err(BootstrapError::StillRunning(_)
+                | BootstrapError::JoinRefused(_)
+                | BootstrapError::JoinTimedOut(_))
+        );
+        let done = result?;
+        for text in done.joined.notes {
+            note(&format!("note: {text}"));
+        }
+        Ok(())
+    }
+
     /// Returns the last line of the error. The node leaves the cluster before its agent stops,
     /// because the removal may need its vote.
     async fn undo(&self, progress: Progress) -> String {
         let (name, mut problems, mut advice) = (&self.request.name, Vec::new(), "");
+        if self.request.rejoins() && progress.entered {
+            self.record(&progress);
+            return format!(
+                "nothing was undone, because the cluster may have admitted {name} again: correct the fault (see `{}`), run `{}` and repeat this command",
+                COMMANDS.logs, COMMANDS.stop
+            );
+        }
         // Only a node that was admitted has a certificate.
         if let Membership::Join { address, .. } = &self.request.membership
             && progress.entered

@@ -44,6 +44,12 @@ impl Client {
         Ok(Client(ControlClient::new(channel?)))
     }
 
+    /// `None` if the agent refuses or does not answer.
+    pub(super) async fn status(&mut self) -> Option<StatusReply> {
+        let reply = self.0.status(as_admin(StatusRequest {})).await;
+        reply.ok().map(tonic::Response::into_inner)
+    }
+
     /// Waits until the leader reaches the node `name`, and for a VIP owner if one is `expected`.
     pub(super) async fn wait_until_healthy(
         &mut self,
@@ -194,7 +200,8 @@ async fn retry<T>(
     }
 }
 
-fn fault(status: &StatusReply, name: &str, owner_expected: bool) -> Option<String> {
+/// Why the node `name` is not a healthy member.
+pub(super) fn fault(status: &StatusReply, name: &str, owner_expected: bool) -> Option<String> {
     let node = status.nodes.iter().find(|node| node.name == name);
     let state = node.map_or("unknown", |node| node.state.as_str());
     if !status.cut_off.is_empty() {

@@ -172,7 +172,7 @@ pub enum ModeError {
 pub enum ReplaceError {
     #[error("cannot replace {name}, which is still running at {}: power that machine off first, or add --name with another name. Nothing was changed", .listen)]
     StillRunning { name: String, listen: String },
-    #[error("{name} is a {}, but the token is for a {}: use one from `ha-cli token create --replace {name}`. Nothing was changed", .role, .token_role)]
+    #[error("{name} is a {}, but the token is for a {}: use one from `ha-cli token create --replace {name} --role {}`. Nothing was changed", .role, .token_role, .role)]
     OtherRole {
         name: String,
         role: String,
@@ -182,6 +182,20 @@ pub enum ReplaceError {
     NotAllowed { name: String, listen: String },
     #[error("the cluster already knows {name}: repeat this command to plan its replacement")]
     Unplanned { name: String },
+    #[error("this machine is {own}, not {name} (see {}): run the command on {name} or on a new machine. Nothing was changed", .path.display())]
+    OtherMachine {
+        own: String,
+        name: String,
+        path: PathBuf,
+    },
+    #[error("{flag} contradicts {}, which this node keeps: remove the option, or edit that file. Nothing was changed", .path.display())]
+    OtherSetting { flag: &'static str, path: PathBuf },
+    #[error("{name} is a working member of a cluster that has quorum: check that this is the right machine. To take it out of that cluster, first run `{}`. Nothing was changed", COMMANDS.stop)]
+    Working { name: String },
+    #[error(
+        "the data of {name} belongs to another cluster, or predates a rotation of the CA: check that this is the right machine. To move the data aside anyway, use `ha-agent rejoin`. Nothing was changed"
+    )]
+    OtherCluster { name: String },
 }
 
 /// Why this node cannot restore a backup.

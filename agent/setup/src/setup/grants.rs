@@ -62,8 +62,13 @@ pub(super) fn firewall_rule(system_dir: &str, port: u16) -> Step {
     Step::new(what, Action::Run { command, undo })
 }
 
-/// The steps that the machine lacks.
-pub(super) fn linux(config: &AgentConfig, machine: &Machine) -> Result<Vec<Step>, PlanError> {
+/// The steps that the machine lacks. On a node that was set up, the files may contain the user's
+/// changes, so `keeps_files` writes only those that are missing.
+pub(super) fn linux(
+    config: &AgentConfig,
+    machine: &Machine,
+    keeps_files: bool,
+) -> Result<Vec<Step>, PlanError> {
     let needs = needs(config, machine);
     let is_hidden = |path: &&&Path| HIDDEN.iter().any(|hidden| path.starts_with(hidden));
     if let Some(path) = needs.keys().rfind(is_hidden) {
@@ -84,9 +89,8 @@ pub(super) fn linux(config: &AgentConfig, machine: &Machine) -> Result<Vec<Step>
     let writable: Vec<&Path> = writable.map(|(path, _)| *path).collect();
     let units: BTreeSet<&str> = machine.services.values().map(String::as_str).collect();
     let mut write = |path: &str, text: String, what: String| {
-        // On a node that is set up, the files may contain the user's changes.
         let existing = machine.files.get(Path::new(path));
-        if existing.is_none_or(|old| *old != text && !machine.has_node) {
+        if existing.is_none_or(|old| *old != text && !keeps_files) {
             let action = Action::Write {
                 path: path.into(),
                 text,

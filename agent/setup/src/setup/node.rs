@@ -1,6 +1,7 @@
 //! What the user asked for, and the `agent.toml` that follows from it.
 
 use super::error::PlanError;
+use super::existing::Existing;
 use super::mode::Mode;
 use ha_config::{AgentConfig, Problems, parse_cluster};
 use ha_config_profiles::{NodeTemplate, Platform};
@@ -20,6 +21,8 @@ pub(super) struct Request {
     /// What the cluster says about this join, or why it cannot. For a restore, the backup says it.
     /// `None` if there is neither to make.
     pub preview: Option<Result<JoinPreview, String>>,
+    /// `None` unless the request comes from the machine's `agent.toml`.
+    pub existing: Option<Existing>,
     pub name: String,
     pub listen: SocketAddr,
     pub role: Role,
@@ -35,6 +38,10 @@ impl Request {
     /// The lost member that this node replaces.
     pub(super) fn predecessor(&self) -> Option<&Predecessor> {
         self.preview.as_ref()?.as_ref().ok()?.predecessor.as_ref()
+    }
+
+    pub(super) fn rejoins(&self) -> bool {
+        self.existing == Some(Existing::Rejoins)
     }
 
     pub(super) fn has_routed_vip(&self) -> bool {
@@ -87,6 +94,17 @@ pub(super) struct Node {
     pub text: String,
     pub config: AgentConfig,
     sets_vip_mode: bool,
+}
+
+impl Node {
+    /// `None` if the file is invalid.
+    pub(super) fn existing(text: &str) -> Option<Node> {
+        Some(Node {
+            text: text.to_owned(),
+            config: AgentConfig::parse("agent.toml", text).ok()?,
+            sets_vip_mode: false,
+        })
+    }
 }
 
 /// Generates and validates `agent.toml`.

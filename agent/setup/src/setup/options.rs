@@ -75,7 +75,8 @@ pub struct Options {
     /// Read the backup's passphrase from this file [default: HA_PASSPHRASE, else ask].
     #[arg(long, value_name = "FILE", requires = "restore")]
     pub(super) passphrase_file: Option<PathBuf>,
-    /// With --yes, allow this node to replace the unreachable member that has its name.
+    /// Take the place of the lost member that has this node's name. A machine that still has its
+    /// agent.toml keeps that file and rejoins. A new machine needs this option only with --yes.
     #[arg(long, requires = "join")]
     pub(super) replace: bool,
     /// A join token from `ha-cli token create`.

@@ -22,7 +22,7 @@ use std::path::{Path, PathBuf};
 pub(super) struct Machine {
     /// The content of those files that exist, of the ones that a plan may write.
     pub files: BTreeMap<PathBuf, String>,
-    /// The data directory contains a node.
+    /// The data directory contains a node, and the plan keeps it.
     pub has_node: bool,
     /// `None` without a service manager.
     pub service: Option<Status>,
@@ -88,6 +88,8 @@ impl Step {
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Action {
+    /// Stops the agent of a node that rejoins.
+    Stop,
     Preflight,
     Install,
     Write {
@@ -113,7 +115,7 @@ pub(super) enum Action {
     /// Opens the port of the owner probe, if the cluster has one.
     OpenProbePort,
     Web(super::web::WebSetup),
-    /// Creates, joins or restores the cluster.
+    /// Creates, joins, rejoins or restores the cluster.
     Enter,
     Start,
     Wait,
@@ -127,7 +129,9 @@ pub(super) fn plan(
     layout: &Layout,
     machine: &Machine,
 ) -> Result<Plan, PlanError> {
-    check_existing(node, layout, machine)?;
+    if request.existing.is_none() {
+        check_existing(node, layout, machine)?;
+    }
     let mut plan = Plan::default();
     let disable_rsc = rsc::steps(&layout.platform, &machine.rsc_adapters);
     let wait = Step::new("wait until the node is healthy", Action::Wait);
@@ -138,7 +142,11 @@ pub(super) fn plan(
         }
         return Ok(plan);
     }
-    check_application(&node.config, machine)?;
+    // An administrator who has written agent.toml has also arranged the service's permissions.
+    let is_generated = node::origin(&node.text).is_some();
+    if is_generated {
+        check_application(&node.config, machine)?;
+    }
     let steps = &mut plan.steps;
     let allows_ping = machine.needs_firewall_rule && request.role == Role::Server;
     // Preflight has the member connect to this node, so the port must be open by then.
@@ -158,6 +166,15 @@ pub(super) fn plan(
     if let Some((firewall, closed)) = &machine.firewall {
         steps.extend(firewall::step(*firewall, closed));
     }
+    // Preflight needs the cluster port.
+    if request.rejoins()
+        && !matches!(
+            machine.service,
+            None | Some(Status::NotInstalled | Status::Stopped)
+        )
+    {
+        steps.push(Step::new("stop the service", Action::Stop));
+    }
     if !machine.has_node {
         steps.push(Step::new("check this machine", Action::Preflight));
     }
@@ -171,8 +188,9 @@ pub(super) fn plan(
         let what = format!("write {}", path.display());
         steps.push(Step::new(what, Action::Write { path, text }));
     }
-    if layout.platform == Platform::Linux {
-        steps.extend(grants::linux(&node.config, machine)?);
+    if layout.platform == Platform::Linux && is_generated {
+        let keeps_files = machine.has_node || request.rejoins();
+        steps.extend(grants::linux(&node.config, machine, keeps_files)?);
     }
     steps.extend(disable_rsc);
     if !machine.has_node {
@@ -263,6 +281,10 @@ fn check_application(config: &AgentConfig, machine: &Machine) -> Result<(), Plan
 
 fn enter(request: &Request, config: &AgentConfig) -> Result<Step, PlanError> {
     let what = match &request.membership {
+        Membership::Join { address, .. } if request.rejoins() => format!(
+            "rejoin the cluster through {address} with the existing agent.toml, and move any previous data to {}",
+            config.data_dir.join("before-TIME").display()
+        ),
         Membership::Join { address, .. } => match request.predecessor() {
             Some(old) => replacement::step(old, config, address),
             None => format!("join the cluster through {address}"),

@@ -109,10 +109,14 @@ pub(super) fn notes(request: &Request, config: &AgentConfig) -> Vec<String> {
         return Vec::from_iter(request.preview.clone().and_then(Result::err));
     };
     let (name, own) = (&request.name, &config.node_labels);
+    let loss = preview::losses(old, &own.labels).map(|lost| format!("{name} LOSES {lost}"));
+    if request.rejoins() {
+        return Vec::from_iter(loss);
+    }
     let mut notes = vec![format!(
         "the old {name} can return only by rejoining, so keep it powered off. Only labels and facts are restored: repeat your other agent.toml settings"
     )];
-    notes.extend(preview::losses(old, &own.labels).map(|lost| format!("{name} LOSES {lost}")));
+    notes.extend(loss);
     let kept = own
         .facts
         .iter()

@@ -130,6 +130,7 @@ pub(super) async fn request(
     };
     Ok(Request {
         preview,
+        existing: None,
         name,
         listen,
         role,

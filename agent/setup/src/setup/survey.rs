@@ -47,11 +47,12 @@ pub(super) fn has_node(layout: &Layout) -> Result<bool, SystemError> {
 }
 
 pub(super) fn machine(
+    request: &Request,
     config: &AgentConfig,
     layout: &Layout,
     agent_toml: Option<String>,
 ) -> Result<Machine, SystemError> {
-    let has_node = has_node(layout)?;
+    let has_node = !request.rejoins() && has_node(layout)?;
     let service = match ha_os::service::query() {
         Ok(status) => Some(status),
         Err(why) if why.kind() == io::ErrorKind::Unsupported => None,

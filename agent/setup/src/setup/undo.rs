@@ -22,6 +22,7 @@ pub(super) enum Undo {
     Uninstall,
     Disable,
     Stop,
+    Start,
 }
 
 impl Undo {
@@ -56,6 +57,7 @@ impl Undo {
                 .map(drop)
                 .map_err(SystemError::Install),
             Undo::Disable => ha_os::service::disable().map_err(SystemError::Io),
+            Undo::Start => ha_os::service::start().map_err(SystemError::Io),
             Undo::Stop => ha_os::service::stop().map_err(SystemError::Io),
         }
     }

@@ -75,14 +75,9 @@ pub async fn create(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
     let (title, poll) = (title(&status, replaced), progress_url(&made.id));
     let frame = Frame {
         poll: &poll,
-        ..request.caller.frame(&title, "/nodes")
+        ..request.caller.frame(&title, "/")
     };
-    let page = view::commands(
-        frame,
-        &command,
-        view::must_rejoin(&status, replaced),
-        &progress,
-    );
+    let page = view::command(frame, &command, &progress);
     Ok(response::page(StatusCode::OK, page))
 }
 
@@ -104,7 +99,7 @@ pub async fn progress(request: &PageRequest<'_>) -> Result<HttpResponse, Status>
     let frame = Frame {
         poll: &poll,
         auto_reload: !poll.is_empty(),
-        ..request.caller.frame("Joining node", "/nodes")
+        ..request.caller.frame("Joining node", "/")
     };
     Ok(response::page(
         StatusCode::OK,
@@ -215,6 +210,6 @@ fn form(
     };
     Ok(response::page(
         code,
-        view::form(request.caller.frame(&title, "/nodes"), &form),
+        view::form(request.caller.frame(&title, "/"), &form),
     ))
 }

@@ -10,20 +10,12 @@ use ha_proto::{JoinProgress, JoinStage, NodeState};
 use maud::{Markup, html};
 
 const ROLES: [(&str, &str); 2] = [("server", "Server"), ("witness", "Witness")];
-/// Each shell with its heading, and the commands that stop and start the agent.
-const SHELLS: [(Shell, &str, &str, &str); 2] = [
+const SHELLS: [(Shell, &str); 2] = [
     (
         Shell::PowerShell,
         "Windows, in PowerShell as an administrator",
-        "Stop-Service ha-agent",
-        "Start-Service ha-agent",
     ),
-    (
-        Shell::Posix,
-        "Linux, as root",
-        "systemctl stop ha-agent",
-        "systemctl enable --now ha-agent",
-    ),
+    (Shell::Posix, "Linux, as root"),
 ];
 
 pub struct JoinForm<'a> {
@@ -35,7 +27,7 @@ pub struct JoinForm<'a> {
 }
 
 /// Whether the node's data is outdated, so that its own machine is likely to return.
-pub fn must_rejoin(status: &StatusReply, name: &str) -> bool {
+fn must_rejoin(status: &StatusReply, name: &str) -> bool {
     let state = status
         .nodes
         .iter()
@@ -71,7 +63,7 @@ pub fn form(frame: Frame<'_>, form: &JoinForm<'_>) -> Markup {
                 (fields.text("name", "Name", "Leave it empty to use the machine's host name."))
                 (fields.text("labels", "Labels", &labels_help(form.profile)))
             } @else if must_rejoin(status, replaced) {
-                p { (replaced) " sets its outdated data aside and gets that of the cluster. It keeps its name and its servers. The next page shows the commands to run on it, or on a new machine that takes its place." }
+                p { (replaced) " sets its outdated data aside and gets that of the cluster. It keeps its name and its servers. The next page shows the command to run on it. The same command suits a new machine, once that has ha-agent and the application." }
             } @else {
                 ul {
                     li { "The new machine gets the name, labels and admin state of " (replaced) "." }
@@ -82,7 +74,7 @@ pub fn form(frame: Frame<'_>, form: &JoinForm<'_>) -> Markup {
             @if status.nodes.iter().all(|node| node.name != replaced) {
                 (fields.select("role", "Role", "A witness votes, but carries no traffic.", &ROLES))
             }
-            p.buttons { button.go { "Show the command" } a.button href="/nodes" { "Cancel" } }
+            p.buttons { button.go { "Show the command" } a.button href="/" { "Cancel" } }
         }
     };
     page(frame, main)
@@ -101,38 +93,21 @@ fn labels_help(profile: Option<Profile>) -> String {
     }
 }
 
-pub fn commands(
-    frame: Frame<'_>,
-    command: &JoinCommand<'_>,
-    prefers_rejoin: bool,
-    so_far: &JoinProgress,
-) -> Markup {
-    let setup = html! {
-        p { "Run this on the new machine: in PowerShell as an administrator, or on Linux as root. It shows its plan before it changes anything." }
-        @if command.setup(Shell::PowerShell) == command.setup(Shell::Posix) {
-            pre.command { (command.setup(Shell::Posix)) }
-        } @else {
-            @for (shell, heading, ..) in SHELLS { h2 { (heading) } pre.command { (command.setup(shell)) } }
-        }
-    };
-    let rejoin = html! {
-        @for (shell, heading, stop, start) in SHELLS {
-            h2 { (heading) }
-            pre.command { (stop) "\n" (command.rejoin(shell)) "\n" (start) }
-        }
-    };
+pub fn command(frame: Frame<'_>, command: &JoinCommand<'_>, so_far: &JoinProgress) -> Markup {
     let main = html! {
         div.ask.join {
             h1 { (frame.title) }
             // The style sheet hides this once the join has ended.
             div.instructions {
-                @if prefers_rejoin {
-                    p { "Run these commands on " (command.name) "." }
-                    (rejoin)
-                    details { summary { "If the machine is new or reinstalled" } (setup) }
+                p {
+                    "Run this on "
+                    @if command.replaces { (command.name) ", or on the new machine that takes its place" } @else { "the new machine" }
+                    ": in PowerShell as an administrator, or on Linux as root. It shows its plan before it changes anything."
+                }
+                @if command.setup(Shell::PowerShell) == command.setup(Shell::Posix) {
+                    pre.command { (command.setup(Shell::Posix)) }
                 } @else {
-                    (setup)
-                    @if command.replaces { details { summary { "If the machine still has its agent.toml" } (rejoin) } }
+                    @for (shell, heading) in SHELLS { h2 { (heading) } pre.command { (command.setup(shell)) } }
                 }
                 p { "The token admits one machine, expires in an hour, and is not shown again. Keep it secret." }
             }
@@ -180,7 +155,7 @@ fn progress(progress: &JoinProgress) -> Markup {
                 strong { (stage) ": " } (progress.text) ". "
                 @if progress.stage == JoinStage::AwaitsAgent { "If the command failed, " a href="/join" { "start again" } "." }
                 @if has_failed { a href="/join" { "Start again" } }
-                @if is_done { a href="/nodes" { "Show the nodes" } }
+                @if is_done { a href="/" { "Show the services" } }
             }
         }
     }

@@ -145,20 +145,18 @@ async fn create(
     if !is_read {
         join.token = "TOKEN";
     }
+    let machine = match replaced {
+        Some(name) => format!("{name} or on the machine that replaces it"),
+        None => "the new server".to_owned(),
+    };
     note(&format!(
-        "run this on the new server, as an administrator or root:\n  {}",
+        "run this on {machine}, as an administrator or root:\n  {}",
         join.setup(SHELL)
     ));
-    let lost = replaced.map_or_else(|| status.lost_nodes().join(" or "), str::to_owned);
-    if !lost.is_empty() {
-        if replaced.is_none() {
-            note(&format!(
-                "if that server replaces {lost}, add --replace, and --name with that name"
-            ));
-        }
+    let lost = status.lost_nodes().join(" or ");
+    if replaced.is_none() && !lost.is_empty() {
         note(&format!(
-            "if {lost} must rejoin and still has its agent.toml, stop its agent and run this there instead:\n  {}",
-            join.rejoin(SHELL)
+            "to replace or rejoin {lost}, add --replace, and --name with that name"
         ));
     }
     Ok(made.id)

@@ -1,5 +1,6 @@
 //! Tests the pure parts of setup: `agent.toml`, the steps and the grants.
 
+use super::super::existing::Existing;
 use super::super::grants::{DROP_IN, POLKIT_RULE, words};
 use super::*;
 use ha_config_profiles::NodeTemplate;
@@ -37,6 +38,7 @@ impl Case {
         let labels = words(&["dispatcher", "spoc"]);
         let request = Request {
             preview: None,
+            existing: None,
             name: "node-1".to_owned(),
             listen: "10.0.0.1:7400".parse().unwrap(),
             role: Role::Server,
@@ -180,6 +182,25 @@ fn a_repeat_changes_nothing_and_finishes_a_stopped_node() {
     assert_eq!(case.verbs(), "");
     case.machine.service = Some(Status::Stopped);
     assert_eq!(case.verbs(), "start wait");
+}
+
+#[test]
+fn a_node_that_rejoins_is_stopped_and_keeps_its_files() {
+    let mut case = Case::new(create("10.0.0.100/24"));
+    case.finish();
+    *case.machine.files.get_mut(Path::new(DROP_IN)).unwrap() += "# Edited.\n";
+    case.request.membership = Membership::Join {
+        address: "10.0.0.2:7400".to_owned(),
+        token: Token::generate(Digest([7; 32])).unwrap(),
+    };
+    case.request.existing = Some(Existing::Rejoins);
+    case.machine.has_node = false;
+    assert_eq!(case.verbs(), "stop check rejoin start wait");
+    case.layout.platform = Platform::Windows {
+        system_dir: r"C:\Windows\System32".to_owned(),
+    };
+    case.machine.needs_firewall_rule = false;
+    assert_eq!(case.verbs(), "stop check configure rejoin start wait");
 }
 
 #[test]

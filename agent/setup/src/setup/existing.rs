@@ -1,0 +1,271 @@
+//! `--replace` on a machine that already has its `agent.toml`, which then stays as it is.
+//!
+//! The node either rejoins, or is a member already because the command is being repeated. Only the
+//! cluster can tell these apart, so this module asks it before anything is planned.
+
+use super::cluster::{self, Client};
+use super::error::{OptionError, ReplaceError, SetupError, SystemError};
+use super::mode::Mode;
+use super::node::{Layout, Membership, Node, Request};
+use super::options::Options;
+use super::terminal::note;
+use ha_config::AgentConfig;
+use ha_config_profiles::NodeTemplate;
+use ha_os::service::{self, Status};
+use ha_proto::NodeState;
+use ha_proto::control::{JoinPreview, StatusReply};
+use ha_setup_bootstrap::JOIN_TIMEOUT;
+use ha_setup_bootstrap::identity::{Identity, IdentityError};
+use ha_setup_bootstrap::preview::{self, PreviewError};
+use ha_trust::keyring::Keyring;
+use ha_trust::token::Token;
+use std::collections::BTreeSet;
+
+/// What becomes of the data of a node that keeps its `agent.toml`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Existing {
+    /// The data is moved aside, and the node gets that of the cluster.
+    Rejoins,
+    /// The data stays, and setup at most starts the agent.
+    Stays,
+}
+
+/// What is known about the data on this machine.
+#[derive(Clone, Copy, Default)]
+struct Evidence {
+    /// The node's state according to the member of `--join`. `None` if that does not know its ID.
+    listed: Option<NodeState>,
+    /// The node has learned that it must rejoin.
+    is_outdated: bool,
+    is_running: bool,
+    /// Its own agent reports that it is a member of a cluster with quorum.
+    is_working: bool,
+    /// Its keyring lacks the token's CA.
+    has_other_ca: bool,
+}
+
+/// The node in `agent_toml`, if the options ask to bring it back.
+pub(super) fn node(options: &Options, agent_toml: Option<&str>) -> Option<Node> {
+    Node::existing(agent_toml.filter(|_| options.replace)?)
+}
+
+pub(super) async fn request(
+    options: &Options,
+    layout: &Layout,
+    config: &AgentConfig,
+) -> Result<Request, SetupError> {
+    check_options(options, layout, config)?;
+    let address = options.join.clone().unwrap_or_default();
+    let token = options.token.as_deref().ok_or(OptionError::NoToken)?;
+    let token: Token = token.parse().map_err(OptionError::Token)?;
+    let evidence = Evidence::collect(config, &address, &token).await?;
+    let preview = if evidence.is_active_member() {
+        None
+    } else {
+        let answer = preview::ask(&address, &token, &config.name, JOIN_TIMEOUT).await;
+        match answer {
+            Ok(preview) => {
+                evidence.check_rejoin(config, &preview)?;
+                Some(Ok(preview))
+            }
+            Err(why) if evidence.may_be_repeated() => {
+                let (PreviewError::Refused(reason) | PreviewError::Unavailable(reason)) = &why
+                else {
+                    return Err(why.into());
+                };
+                note(&format!(
+                    "note: {} keeps its data and does not rejoin ({reason})",
+                    config.name
+                ));
+                None
+            }
+            Err(why) => return Err(why.into()),
+        }
+    };
+    let existing = match preview {
+        Some(_) => Existing::Rejoins,
+        None => Existing::Stays,
+    };
+    Ok(Request {
+        preview,
+        existing: Some(existing),
+        name: config.name.clone(),
+        listen: config.listen,
+        role: config.role,
+        mode: Mode {
+            vip: Some(config.vip_mode()),
+            ..Mode::default()
+        },
+        labels: config.node_labels.labels.iter().cloned().collect(),
+        template: NodeTemplate::new(&[], &layout.platform),
+        settings: Vec::new(),
+        membership: Membership::Join { address, token },
+    })
+}
+
+/// Refuses the options that contradict `agent.toml`.
+fn check_options(
+    options: &Options,
+    layout: &Layout,
+    config: &AgentConfig,
+) -> Result<(), ReplaceError> {
+    let path = layout.config.clone();
+    if let Some(name) = options.name.clone().filter(|name| *name != config.name) {
+        let own = config.name.clone();
+        return Err(ReplaceError::OtherMachine { own, name, path });
+    }
+    let other_labels = |given: &Vec<String>| {
+        let given = given.iter().filter(|label| *label != "none").cloned();
+        BTreeSet::from_iter(given) != config.node_labels.labels
+    };
+    let flag = if options.listen.is_some_and(|at| at != config.listen) {
+        "--listen"
+    } else if options
+        .role
+        .as_ref()
+        .is_some_and(|r| r != config.role.word())
+    {
+        "--role"
+    } else if options.vip_mode().is_some_and(|mode| mode != config.vip) {
+        "--vip-mode"
+    } else if options.labels.as_ref().is_some_and(other_labels) {
+        "--labels"
+    } else {
+        if !options.set.is_empty() {
+            note("note: --set is ignored, because this node keeps its agent.toml");
+        }
+        return Ok(());
+    };
+    Err(ReplaceError::OtherSetting { flag, path })
+}
+
+impl Evidence {
+    async fn collect(
+        config: &AgentConfig,
+        address: &str,
+        token: &Token,
+    ) -> Result<Evidence, SystemError> {
+        let is_running = service::query().is_ok_and(|status| status == Status::Running);
+        let identity = match Identity::load(&config.data_dir) {
+            Ok(identity) => Some(identity),
+            Err(IdentityError::Missing(_) | IdentityError::Damaged { .. }) => None,
+            Err(other) => return Err(other.into()),
+        };
+        let is_outdated = identity.as_ref().is_some_and(|own| own.outdated.is_some());
+        let id = identity.map(|own| own.node_id.to_string());
+        let listed = status(config, address).await.and_then(|status| {
+            let own = status.nodes.iter().find(|n| Some(&n.id) == id.as_ref())?;
+            Some(own.state())
+        });
+        let own_status = if is_running {
+            status(config, &config.listen.to_string()).await
+        } else {
+            None
+        };
+        let is_working =
+            own_status.is_some_and(|status| cluster::fault(&status, &config.name, false).is_none());
+        let has_other_ca = Keyring::load(&config.data_dir).is_ok_and(|keyring| {
+            let mut authorities = keyring.authorities.iter();
+            !authorities.any(|ca| ha_trust::digest(ca) == token.authority)
+        });
+        Ok(Evidence {
+            listed,
+            is_outdated,
+            is_running,
+            is_working,
+            has_other_ca,
+        })
+    }
+
+    fn is_active_member(self) -> bool {
+        self.is_running && !self.is_outdated && self.listed.is_some_and(NodeState::is_reachable)
+    }
+
+    /// Whether the cluster has found this node's data stale. Its agent may still answer.
+    fn is_listed_as_stale(self) -> bool {
+        matches!(self.listed, Some(NodeState::Fenced | NodeState::Reverted))
+    }
+
+    /// Whether an earlier run may have used the token. A stopped agent that the cluster does not
+    /// list must not be started, because it could answer for the virtual IP too.
+    fn may_be_repeated(self) -> bool {
+        let is_stale = self.is_outdated || self.is_listed_as_stale();
+        let belongs = self.listed.is_some() || (self.is_running && !self.has_other_ca);
+        belongs && !is_stale
+    }
+
+    fn check_rejoin(self, config: &AgentConfig, preview: &JoinPreview) -> Result<(), ReplaceError> {
+        let name = config.name.clone();
+        let old = preview.predecessor.as_ref();
+        if let Some(old) = old.filter(|old| old.is_running && !self.is_listed_as_stale()) {
+            let listen = old.listen.clone();
+            return Err(ReplaceError::StillRunning { name, listen });
+        }
+        if self.is_working {
+            return Err(ReplaceError::Working { name });
+        }
+        // A node that was off during a rotation lacks the new CA, but the cluster has its address.
+        let has_its_address = old.is_some_and(|old| old.listen == config.listen.to_string());
+        if self.has_other_ca && !has_its_address {
+            return Err(ReplaceError::OtherCluster { name });
+        }
+        if preview.role != config.role.word() {
+            return Err(ReplaceError::OtherRole {
+                name,
+                role: config.role.word().to_owned(),
+                token_role: preview.role.clone(),
+            });
+        }
+        Ok(())
+    }
+}
+
+/// The status at `address`, if that agent accepts this node's certificate.
+async fn status(config: &AgentConfig, address: &str) -> Option<StatusReply> {
+    Client::new(&config.data_dir, address).ok()?.status().await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ha_proto::control::Predecessor;
+
+    const CONFIG: &str = "name = 'a'\ndata_dir = '/data'\nlisten = '10.0.0.1:7400'";
+
+    fn check(evidence: Evidence, listen: &str, is_running: bool) -> Result<(), ReplaceError> {
+        let preview = JoinPreview {
+            role: "server".to_owned(),
+            predecessor: Some(Predecessor {
+                listen: listen.to_owned(),
+                is_running,
+                ..Predecessor::default()
+            }),
+            ..JoinPreview::default()
+        };
+        let config = AgentConfig::parse("agent.toml", CONFIG).unwrap();
+        evidence.check_rejoin(&config, &preview)
+    }
+
+    #[test]
+    fn a_reverted_node_rejoins_while_it_runs_but_a_clone_does_not() {
+        let listed_as = |state| Evidence {
+            listed: Some(state),
+            is_outdated: true,
+            ..Evidence::default()
+        };
+        check(listed_as(NodeState::Reverted), "10.0.0.1:7400", true).unwrap();
+        let clone = check(listed_as(NodeState::Follower), "10.0.0.2:7400", true);
+        assert!(matches!(clone, Err(ReplaceError::StillRunning { .. })));
+    }
+
+    #[test]
+    fn a_node_with_another_ca_rejoins_only_at_the_address_of_the_lost_member() {
+        let evidence = Evidence {
+            has_other_ca: true,
+            ..Evidence::default()
+        };
+        check(evidence, "10.0.0.1:7400", false).unwrap();
+        let namesake = check(evidence, "10.0.0.2:7400", false);
+        assert!(matches!(namesake, Err(ReplaceError::OtherCluster { .. })));
+    }
+}
