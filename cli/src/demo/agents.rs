@@ -36,6 +36,8 @@ struct Agent {
 #[derive(Debug)]
 pub(super) struct Agents {
     program: PathBuf,
+    /// This program's path, which Linux no longer reports once a build has replaced the file.
+    cli: PathBuf,
     agents: Vec<Agent>,
     cluster: Cluster,
 }
@@ -63,6 +65,7 @@ impl Agents {
         let agents = NODES.iter().zip(listen).zip(configs).map(agent).collect();
         Agents {
             program,
+            cli: std::env::current_exe().unwrap_or_else(|_| "ha-cli".into()),
             agents,
             cluster: Cluster::new(addresses, None, ANSWER_LIMIT),
         }
@@ -115,6 +118,24 @@ impl Agents {
         let index = self.agents.iter().position(|agent| agent.name == name)?;
         let process = self.agents[index].running.take()?;
         Some((index, process.pid()))
+    }
+
+    /// Starts the command with which `ha-agent-shutdown.service` empties a machine that shuts down.
+    pub(super) fn announce_shutdown(&self, index: usize) -> Result<Process, Failure> {
+        let agent = &self.agents[index];
+        let args = ["patch", "--for-reboot", "--yes", "--address", &agent.socket];
+        Ok(Process::start(
+            &self.cli,
+            &args.map(OsStr::new),
+            &agent.log,
+        )?)
+    }
+
+    /// Asks an agent to exit, as a service manager does. [`Agents::ended`] reports when it has.
+    pub(super) fn terminate(&mut self, index: usize) {
+        if let Some(process) = &mut self.agents[index].running {
+            process.terminate();
+        }
     }
 
     /// The addresses of the agents' control sockets.

@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
 
-use ha_os::process::spawn_dependent;
+use ha_os::process::{reset_environment, shell, spawn_dependent};
 
 #[derive(Debug)]
 pub(super) struct Process {
@@ -39,6 +39,17 @@ impl Process {
         self.child.id()
     }
 
+    /// Asks the process to exit with SIGTERM. Windows has no such request, so it is killed there.
+    pub(super) fn terminate(&mut self) {
+        // The process ID of a child that has exited may belong to another process by now.
+        if !matches!(self.ended(), Ok(None)) {
+            return;
+        }
+        if ha_os::WINDOWS || !send_sigterm(self.pid()) {
+            let _ = self.child.kill();
+        }
+    }
+
     /// The exit status, if the process has exited.
     pub(super) fn ended(&mut self) -> io::Result<Option<ExitStatus>> {
         self.child.try_wait()
@@ -51,6 +62,13 @@ impl Drop for Process {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
+}
+
+/// Returns whether the signal was sent. The standard library can send only SIGKILL.
+fn send_sigterm(pid: u32) -> bool {
+    let mut kill = shell(&format!("kill -TERM {pid}"));
+    reset_environment(&mut kill);
+    kill.output().is_ok_and(|output| output.status.success())
 }
 
 #[cfg(all(test, unix))]

@@ -1,13 +1,17 @@
-//! The demo's output, exit codes and cleanup, with a fake `ha-agent`.
+//! The demo's output, exit codes and cleanup, with a fake `ha-agent`, and what the printers of its
+//! site experience with the real one.
 
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::Duration;
 
+use ha_test_support::turn::{Taken, Turn};
 use serde_json::Value;
 
-use crate::common::{CliOutput, command, read, signal};
+use crate::common::{CliOutput, command, read, run, signal};
 use crate::fake_agent;
 
 /// The script from [`DemoFixture::new`] re-executes this binary.
@@ -160,6 +164,220 @@ fn missing_agent_is_reported_before_anything_starts() {
         "{ran:?}"
     );
     fixture.assert_nothing_left();
+}
+
+#[test]
+#[ignore = "needs ha-agent: use tests/run"]
+fn printers_leave_a_hung_server_and_can_use_it_after_its_restart() {
+    let site = Site::start();
+    site.press("node-2/hang-sign-in");
+    site.press("node-2/hang-sign-in");
+    site.wait_for("a printer without an answer", |state| waiting(state) > 0);
+    let state = site.wait_for("the printers to move", |state| {
+        printers_on(state, "node-2") == 0 && waiting(state) == 0
+    });
+    assert_eq!(total(&state, "repeated"), 4, "only its own printers fail");
+    let status = site.status();
+    assert!(
+        status.contains("accepts connections, but does not answer"),
+        "{status}"
+    );
+
+    site.press("node-2/restart-sign-in");
+    site.wait_for("the restart", |state| {
+        state["servers"][1]["sign_in"] == "running"
+    });
+    site.wait_for("the server to be usable", |_| {
+        site.cli(&["status", "--check"]).code == 0
+    });
+    site.cli(&["rebalance", "--idle", "1s", "--yes"])
+        .assert_code(0);
+    let state = site.wait_for("a printer to return", |state| {
+        printers_on(state, "node-2") > 0
+    });
+    assert_eq!(total(&state, "repeated"), 4);
+}
+
+#[test]
+#[ignore = "needs ha-agent: use tests/run"]
+fn a_reboot_of_the_vip_owner_or_another_server_cuts_no_job() {
+    let site = Site::start();
+    for (index, node) in [(0, "node-1"), (2, "node-3")] {
+        site.press(&format!("{node}/reboot"));
+        site.press(&format!("{node}/reboot"));
+        site.wait_for_power(index, "booting");
+        let status = site.status();
+        assert!(status.to_lowercase().contains("restarting"), "{status}");
+        site.wait_for("the printers to move", |state| {
+            printers_on(state, node) == 0
+        });
+        site.wait_for_power(index, "on");
+        site.wait_for("the machine to return", |_| {
+            site.cli(&["status", "--check"]).code == 0
+        });
+        assert_eq!(total(&site.state(), "repeated"), 0, "after {node}");
+    }
+}
+
+#[test]
+#[ignore = "needs ha-agent: use tests/run"]
+fn a_power_cut_ends_a_reboot_and_ctrl_c_during_one_leaves_nothing() {
+    let mut site = Site::start();
+    site.press("node-3/hang-sign-in");
+    site.press("node-3/reboot");
+    site.wait_for_power(2, "shutting-down");
+    site.press("node-3/power-off");
+    site.wait_for_power(2, "off");
+
+    // The site has no quorum until this server is back.
+    site.press("node-2/reboot");
+    site.wait_for_power(1, "booting");
+    let state = site.wait_for_power(1, "on");
+    let printed = total(&state, "printed");
+    let state = site.wait_for("printing to resume", |state| {
+        total(state, "printed") > printed && waiting(state) == 0
+    });
+    assert_eq!(state["servers"][2]["power"], "off");
+
+    site.press("node-3/power-on");
+    let state = site.wait_for_power(2, "on");
+    assert_eq!(state["servers"][2]["sign_in"], "running");
+
+    site.press("node-1/reboot");
+    site.wait_for_power(0, "shutting-down");
+    signal(&site.demo, libc::SIGINT);
+    assert!(site.demo.wait().unwrap().success());
+    site.fixture.assert_nothing_left();
+}
+
+fn printers(state: &Value) -> impl Iterator<Item = &Value> {
+    state["printers"].as_array().unwrap().iter()
+}
+
+fn printers_on(state: &Value, node: &str) -> usize {
+    printers(state).filter(|one| one["server"] == node).count()
+}
+
+fn waiting(state: &Value) -> usize {
+    printers(state)
+        .filter(|one| one["is_waiting"] == true)
+        .count()
+}
+
+fn total(state: &Value, key: &str) -> u64 {
+    printers(state).map(|one| one[key].as_u64().unwrap()).sum()
+}
+
+/// The print site with real agents, operated through the requests of its panel.
+struct Site {
+    demo: Child,
+    /// The demo ends if its output is closed.
+    _output: BufReader<ChildStdout>,
+    host: String,
+    cookie: String,
+    addresses: String,
+    fixture: DemoFixture,
+    _turn: Taken,
+}
+
+impl Site {
+    /// Returns when the printers are printing, four on each server.
+    fn start() -> Site {
+        let turn = Turn::BesideOthers.take();
+        let fixture = DemoFixture::new("");
+        let agent = Path::new(env!("CARGO_BIN_EXE_ha-cli")).with_file_name("ha-agent");
+        let script = fixture.bin.path().join("ha-agent");
+        std::fs::remove_file(&script).unwrap();
+        std::os::unix::fs::symlink(agent, script).unwrap();
+        let mut command = fixture.command(&["--site", "--output", "json"]);
+        let mut demo = command.stderr(Stdio::inherit()).spawn().unwrap();
+        let mut output = BufReader::new(demo.stdout.take().unwrap());
+        let open = (&mut output)
+            .lines()
+            .map(|line| serde_json::from_str::<Value>(&line.unwrap()).unwrap())
+            .find(|line| line["phase"] == "open")
+            .expect("the demo starts");
+        let link = open["url"].as_str().unwrap().trim_start_matches("http://");
+        let (host, path) = link.split_once('/').unwrap();
+        let addresses: Vec<String> = serde_json::from_value(open["addresses"].clone()).unwrap();
+        let mut site = Site {
+            demo,
+            _output: output,
+            host: host.to_owned(),
+            cookie: String::new(),
+            addresses: addresses.join(","),
+            fixture,
+            _turn: turn,
+        };
+        let reply = site.request("GET", path);
+        let (_, cookie) = reply.split_once("set-cookie: ").expect(&reply);
+        site.cookie = cookie.split(';').next().unwrap().to_owned();
+        site.wait_for("the first jobs", |state| {
+            printers_on(state, "node-2") == 4 && total(state, "printed") > 0
+        });
+        site
+    }
+
+    fn request(&self, method: &str, path: &str) -> String {
+        let Site { host, cookie, .. } = self;
+        let request = format!(
+            "{method} /{path} HTTP/1.1\r\nHost: {host}\r\nOrigin: http://{host}\r\nCookie: {cookie}\r\nConnection: close\r\n\r\n"
+        );
+        let mut stream = TcpStream::connect(host).unwrap();
+        stream.write_all(request.as_bytes()).unwrap();
+        let mut reply = String::new();
+        stream.read_to_string(&mut reply).unwrap();
+        reply
+    }
+
+    fn press(&self, button: &str) {
+        let reply = self.request("POST", &format!("demo/{button}"));
+        assert!(reply.starts_with("HTTP/1.1 202"), "{reply}");
+    }
+
+    fn state(&self) -> Value {
+        let reply = self.request("GET", "demo/state");
+        let (_, body) = reply.split_once("\r\n\r\n").expect(&reply);
+        serde_json::from_str(body).expect(&reply)
+    }
+
+    fn cli(&self, args: &[&str]) -> CliOutput {
+        run(&self.addresses, args)
+    }
+
+    fn status(&self) -> String {
+        self.cli(&["status"]).out
+    }
+
+    /// Waits for at least a minute until `done` is true for the panel's state, and returns it.
+    #[track_caller]
+    fn wait_for(&self, what: &str, done: impl Fn(&Value) -> bool) -> Value {
+        for _ in 0..600 {
+            let state = self.state();
+            if done(&state) {
+                return state;
+            }
+            std::thread::sleep(Duration::from_millis(100));
+        }
+        panic!(
+            "timed out waiting for {what}: {}\n{}",
+            self.state(),
+            self.status()
+        );
+    }
+
+    #[track_caller]
+    fn wait_for_power(&self, index: usize, power: &str) -> Value {
+        self.wait_for(power, |state| state["servers"][index]["power"] == power)
+    }
+}
+
+impl Drop for Site {
+    /// The agents die with the demo.
+    fn drop(&mut self) {
+        let _ = self.demo.kill();
+        let _ = self.demo.wait();
+    }
 }
 
 /// A temporary directory for the demo, and another with the script that replaces `ha-agent`.

@@ -67,7 +67,7 @@ impl Layout {
     }
 
     /// The timing is that of virtual machines. The checks are quicker than a vendor's, and there is
-    /// no warm-up, so that the user does not wait.
+    /// no warm-up, so that the user does not wait. `avoid_hung` is set as in the profiles.
     pub(super) fn cluster_toml(&self) -> String {
         let mut text = format!(
             r#"[cluster]
@@ -102,6 +102,7 @@ backend = "{name}"
 name = "{name}"
 display_name = "{application}"
 persistence = {{ by = "client-ip", expire = "30m", table = "printers" }}
+avoid_hung = true
 check = {{ tcp = {port}, inter = "1s", fall = 3, rise = 2 }}
 
 [[backend.server]]

@@ -1,4 +1,4 @@
-//! The demo in the web UI: a print site whose servers the user can switch off and on.
+//! The demo in the web UI: a print site whose servers the user can switch off, reboot and break.
 //!
 //! ```text
 //!   12 printers --> VIP --> node-1 | node-2 | node-3    each: an agent, sign-in server and spooler
@@ -7,9 +7,9 @@
 
 mod layout;
 mod panel;
+mod server;
 mod simulated;
 
-use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
@@ -28,7 +28,8 @@ use crate::tunnel::{self, Gate};
 use crate::{browser, clock};
 use layout::{AGENT_LINES, Layout, PRINTERS};
 use panel::{Panel, Switch};
-use simulated::{Application, Printers};
+use server::Server;
+use simulated::Printers;
 
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -75,7 +76,8 @@ pub(super) async fn run(args: &DemoArgs, screen: &mut Screen) -> Result<(), Fail
             if let Ok(Some((index, switch))) = tokio::time::timeout(REFRESH, switched.recv()).await
             {
                 site.switch(index, switch).await?;
-                let (node, word) = (NODES[index], switch.word());
+                let node = NODES[index];
+                let word = switch.word();
                 screen.phase(
                     "switch",
                     &format!("{node}: {word}"),
@@ -84,6 +86,7 @@ pub(super) async fn run(args: &DemoArgs, screen: &mut Screen) -> Result<(), Fail
             } else {
                 site.refresh(screen).await?;
             }
+            printers.hold_new_jobs(site.is_owner_shutting_down());
             publish.send_replace(site.state(&printers));
         }
     };
@@ -123,33 +126,23 @@ fn announce(
     screen.hint("press Ctrl-C to end the demo")
 }
 
-/// The applications of one server.
-struct Server {
-    sign_in: Application,
-    spooler: Application,
-}
-
 struct Site {
     agents: Agents,
     servers: Vec<Server>,
     /// The cluster's report on the last change of VIP owner, or null.
     failover: Value,
+    /// The VIP owner when the last reboot began.
+    owner: Option<usize>,
 }
 
 impl Site {
     fn new(layout: Layout, agents: Agents) -> Site {
-        let server = |(index, node): (usize, &'static str)| {
-            let on =
-                |port: u16| Application::stopped(node, SocketAddr::new(layout.server(index), port));
-            Server {
-                sign_in: on(layout.sign_in_port),
-                spooler: on(layout.print_port),
-            }
-        };
+        let server = |index: usize| Server::off(layout, index);
         Site {
             agents,
-            servers: NODES.into_iter().enumerate().map(server).collect(),
+            servers: (0..NODES.len()).map(server).collect(),
             failover: Value::Null,
+            owner: None,
         }
     }
 
@@ -204,36 +197,37 @@ impl Site {
         Ok(())
     }
 
-    /// A switch that is already in that position does nothing.
     async fn switch(&mut self, index: usize, switch: Switch) -> Result<(), Failure> {
-        let (server, is_on) = (
-            &mut self.servers[index],
-            self.agents.pid(NODES[index]).is_some(),
-        );
-        match switch {
-            Switch::PowerOff => {
-                self.agents.kill(NODES[index]);
-                server.sign_in.stop().await;
-                server.spooler.stop().await;
-            }
-            Switch::PowerOn if !is_on => {
-                server.sign_in.start().await?;
-                server.spooler.start().await?;
-                self.agents.run(index)?;
-            }
-            Switch::StopSpooler => server.spooler.stop().await,
-            Switch::StartSpooler if is_on => server.spooler.start().await?,
-            Switch::PowerOn | Switch::StartSpooler => {}
+        if switch == Switch::Reboot && !self.is_owner_shutting_down() {
+            self.find_owner().await;
         }
-        Ok(())
+        self.servers[index].switch(switch, &mut self.agents).await
+    }
+
+    async fn find_owner(&mut self) {
+        let status = self.agents.status(None).await;
+        self.owner = status.and_then(|status| NODES.iter().position(|node| *node == status.holder));
+    }
+
+    /// On a network, a planned move of the VIP keeps the open connections. On loopback it resets
+    /// them, so the printers begin no job that the end of this shutdown would cut.
+    fn is_owner_shutting_down(&self) -> bool {
+        self.owner
+            .is_some_and(|index| self.servers[index].is_shutting_down())
     }
 
     async fn refresh(&mut self, screen: &mut Screen) -> Result<(), Failure> {
-        // An agent exits if the user removes its node. The rest of the site goes on.
         while let Some(index) = self.agents.ended() {
-            self.switch(index, Switch::PowerOff).await?;
-            let text = format!("the agent of {} has exited", NODES[index]);
-            screen.phase("exit", &text, json!({ "node": NODES[index] }))?;
+            let server = &mut self.servers[index];
+            // An agent also exits if the user removes its node. The rest of the site goes on.
+            if !server.is_shutting_down() {
+                let text = format!("the agent of {} has exited", NODES[index]);
+                screen.phase("exit", &text, json!({ "node": NODES[index] }))?;
+            }
+            server.on_agent_exit(&mut self.agents).await;
+        }
+        for server in &mut self.servers {
+            server.advance(&mut self.agents).await?;
         }
         if let Some(last) = self.agents.last_failover().await {
             self.failover = json!({ "from": last.from, "to": last.to, "gap_ms": last.gap_ms });
@@ -243,8 +237,12 @@ impl Site {
 
     /// What the panel shows.
     fn state(&self, printers: &Printers) -> Value {
-        let server = |(server, node): (&Server, &str)| json!({ "name": node, "is_on": self.agents.pid(node).is_some(), "has_spooler": server.spooler.is_running() });
-        let servers: Vec<Value> = self.servers.iter().zip(NODES).map(server).collect();
-        json!({ "servers": servers, "printers": printers.now(), "failover": self.failover })
+        let servers: Vec<Value> = self.servers.iter().map(Server::state).collect();
+        json!({
+            "servers": servers,
+            "printers": printers.now(),
+            "holds_new_jobs": self.is_owner_shutting_down(),
+            "failover": self.failover,
+        })
     }
 }

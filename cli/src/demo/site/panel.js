@@ -17,8 +17,8 @@
   const [servers, jobs, failover] = [make('div', { className: 'servers' }), make('span'), make('span')];
   const isPatching = location.pathname.startsWith('/patch/');
   const advice = isPatching
-    ? ['When the node is empty, reboot it with Cut power and then Power on. Then press Return, which waits for the node.']
-    : ['Cut the power of the VIP owner, or stop a spooler. Then try Patch, Return and Rebalance ',
+    ? ['When the node is empty, press Reboot. Then press Return, which waits for the node.']
+    : ['Cut the power of the VIP owner, reboot a server, or break an application. Then try Patch, Return and Rebalance ',
       link('/#machines', 'on the Services page'), '. This site stops printing if two servers are off.'];
   // The panel begins closed on the other pages, where it would cover buttons and results.
   const open = location.pathname === '/' || isPatching || !document.querySelector('main');
@@ -37,31 +37,42 @@
     return element;
   };
   const restores = { className: 'restores' };
+  const hangHint = 'The agent notices a hang only if at least two printers use this server.';
+  const powerNotes = { on: '', off: ' (off)', 'shutting-down': ' (shutting down)', booting: ' (rebooting)' };
   const showServer = (server, printers) => {
     const id = `demo-${server.name}`;
     const box = document.getElementById(id) ?? servers.appendChild(
-      make('div', { id, className: 'machine' }, make('div', { className: 'switches' }), make('div', { className: 'printers' })));
-    show(box.firstChild, make('b', {}, server.name, server.is_on ? '' : ' (off)'),
-      server.is_on ? button(server, 'power-off', 'Cut power') : button(server, 'power-on', 'Power on', restores),
-      server.is_on && !server.has_spooler
+      make('div', { id, className: 'machine' }, make('b'), make('div', { className: 'switches' }), make('div', { className: 'printers' })));
+    const [title, switches, list] = box.children;
+    const disabled = server.power !== 'on';
+    const signInNote = { running: '', hung: ' (sign-in hangs)', stopped: ' (sign-in restarts)' }[server.sign_in];
+    show(title, server.name + (powerNotes[server.power] || signInNote));
+    show(switches,
+      server.power === 'off' ? button(server, 'power-on', 'Power on', restores) : button(server, 'power-off', 'Cut power'),
+      button(server, 'reboot', 'Reboot', { disabled }),
+      !disabled && !server.has_spooler
         ? button(server, 'start-spooler', 'Start spooler', restores)
-        : button(server, 'stop-spooler', 'Stop spooler', { disabled: !server.is_on }));
+        : button(server, 'stop-spooler', 'Stop spooler', { disabled }),
+      !disabled && server.sign_in === 'hung'
+        ? button(server, 'restart-sign-in', 'Restart sign-in', restores)
+        : button(server, 'hang-sign-in', 'Hang sign-in', { disabled: disabled || server.sign_in !== 'running', title: hangHint }));
     const own = printers.filter(printer => printer.server === server.name).map(({ address, is_waiting }) =>
       make('a', { href: `/clients?client=${address}`, title: `Find printer ${address}`, className: is_waiting ? 'waiting' : '' },
         address.slice(address.lastIndexOf('.'))));
     const label = server.is_on ? 'Printers:' : 'Last used by:';
-    show(box.lastChild, own.length ? label : 'No printers', ...own.flatMap(printer => [' ', printer]));
+    show(list, own.length ? label : 'No printers', ...own.flatMap(printer => [' ', printer]));
   };
   const showState = state => {
     for (const server of state.servers) showServer(server, state.printers);
     const sum = key => state.printers.reduce((total, printer) => total + printer[key], 0);
     show(jobs, `Jobs printed: ${sum('printed')}, of which ${sum('repeated')} needed another attempt.`,
-      sum('is_waiting') ? make('span', { className: 'waiting' }, ` Printers that are trying again: ${sum('is_waiting')}.`) : '');
+      sum('is_waiting') ? make('span', { className: 'waiting' }, ` Printers that are trying again: ${sum('is_waiting')}.`) : '',
+      state.holds_new_jobs ? ' The printers hold new jobs, because only a real network keeps connections when the VIP moves.' : '');
     const last = state.failover;
     if (!last) return;
     const downtime = last.gap_ms === null ? '' : `, with a measured downtime of ${(last.gap_ms / 1000).toFixed(1)} s`;
     const what = last.from === last.to ? `${last.to} resumed the service` : `from ${last.from} to ${last.to}`;
-    show(failover, link('/nodes#moves', 'Last failover'), `: ${what}${downtime}.`);
+    show(failover, link('/events?grep=VIP+owner', 'Last failover'), `: ${what}${downtime}.`);
   };
   const poll = async () => {
     try {

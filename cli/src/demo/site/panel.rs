@@ -14,24 +14,33 @@ use crate::tunnel::{self, Reply};
 pub(super) enum Switch {
     PowerOff,
     PowerOn,
+    Reboot,
     StopSpooler,
     StartSpooler,
+    HangSignIn,
+    RestartSignIn,
 }
 
 impl Switch {
-    const ALL: [Switch; 4] = [
+    const ALL: [Switch; 7] = [
         Switch::PowerOff,
         Switch::PowerOn,
+        Switch::Reboot,
         Switch::StopSpooler,
         Switch::StartSpooler,
+        Switch::HangSignIn,
+        Switch::RestartSignIn,
     ];
 
     pub(super) const fn word(self) -> &'static str {
         match self {
             Switch::PowerOff => "power-off",
             Switch::PowerOn => "power-on",
+            Switch::Reboot => "reboot",
             Switch::StopSpooler => "stop-spooler",
             Switch::StartSpooler => "start-spooler",
+            Switch::HangSignIn => "hang-sign-in",
+            Switch::RestartSignIn => "restart-sign-in",
         }
     }
 }

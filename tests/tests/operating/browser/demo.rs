@@ -60,9 +60,9 @@ fn the_owner_loses_power(browser: &Browser) {
     browser.wait_for("#demo", "with a measured downtime of");
     browser.wait_for("#verdict[data-health=warning]", "node-1");
     wait_for_printers(browser, "node-1", 0);
-    browser.follow("#demo a[href^='/nodes']");
+    browser.follow("#demo a[href^='/events']");
     // No other node may take over before the lease of 1.6 s has ended.
-    let summary = browser.text("#moves summary").expect("a report");
+    let summary = browser.text(".course summary").expect("a report");
     let downtime = summary
         .strip_prefix("Downtime ")
         .and_then(|rest| rest.split_once(" s")?.0.parse::<f64>().ok());
@@ -98,11 +98,32 @@ fn a_server_is_patched(browser: &Browser) {
     browser.follow("main button.go");
     browser.wait_for("#progress", "is empty and can be patched");
     wait_for_printers(browser, "node-3", 0);
-    press(browser, "node-3", "power-off");
-    press(browser, "node-3", "power-on");
+    press(browser, "node-3", "reboot");
+    browser.wait_for("#demo-node-3", "(rebooting)");
     browser.follow("a[href*='do=return']");
     browser.follow("main button.go");
     browser.wait_for("#progress", "is in service");
+}
+
+fn a_sign_in_server_hangs(browser: &Browser) {
+    browser.follow("nav a[href='/']");
+    press(browser, "node-1", "hang-sign-in");
+    browser.wait_for("#demo", "Printers that are trying again");
+    wait_for_printers(browser, "node-1", 0);
+    browser.wait_for(
+        "main",
+        "Sign-in server on node-1 accepts connections, but does not answer",
+    );
+    for (width, height) in [(390, 844), (1440, 900)] {
+        browser.look_as(width, height, "light");
+        let fits = "const panel = document.querySelector('#demo');
+            panel.scrollIntoView();
+            return panel.scrollWidth <= innerWidth";
+        assert_eq!(browser.run(fits), true, "at {width} px");
+        browser.keep_picture(&format!("panel-{width}"));
+    }
+    press(browser, "node-1", "restart-sign-in");
+    browser.wait_for("#top-status", "Healthy");
 }
 
 #[test]
@@ -155,6 +176,7 @@ fn a_user_cuts_the_power_stops_a_spooler_patches_and_rebalances() {
     the_printers_are_rebalanced(&browser);
     a_spooler_stops(&browser);
     a_server_is_patched(&browser);
+    a_sign_in_server_hangs(&browser);
 
     // The controls need the session, and remain when no agent is left.
     let (site, _) = link.split_once("/open/").expect(link);
