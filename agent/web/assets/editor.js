@@ -77,7 +77,7 @@
     }
     body.set('token', current.page.querySelector('[name=token]')?.value ?? body.get('token'));
     const { answer, page } = await request({ method: 'POST', body });
-    if (formOf(page)) return show(formOf(page));
+    if (formOf(page) && !answer.redirected) return show(formOf(page));
     if (!answer.redirected) return report(`The request failed with HTTP status ${answer.status}. Your text is kept. Try again.`);
     isLeaving = true;
     location.replace(answer.url);

@@ -20,6 +20,7 @@
   const REFUSALS_MAX = 3;
   // A reconnection that takes less time than this is not reported.
   const GRACE_MS = 1500;
+  const BANNER_MS = 120000;
   const LOST = 'Reconnecting… A failover takes a few seconds. If this lasts, open the web UI on a running node.';
   const { body } = document;
   const byId = id => document.getElementById(id);
@@ -356,6 +357,8 @@
 
   // A reload or a bookmark must not confirm the change again.
   if (byId('applied')) history.replaceState(null, '', location.pathname);
+  // A live page can stay open for days, and must not show a green banner above a later outage.
+  setTimeout(apply, BANNER_MS, () => byId('applied')?.remove());
 
   showFieldsOfKind();
   enhance(document);

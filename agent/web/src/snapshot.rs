@@ -61,7 +61,7 @@ impl Snapshot {
         // A slow node must neither hold up the page nor hide the buttons of the others.
         let calls = nodes
             .into_iter()
-            .map(|node| tokio::time::timeout(OFFERS_WITHIN, offers_of(client.clone(), node)));
+            .map(|node| tokio::time::timeout(OPTIONAL_WITHIN, offers_of(client.clone(), node)));
         let replies = futures_util::future::join_all(calls).await;
         self.offers = replies
             .into_iter()
@@ -71,8 +71,8 @@ impl Snapshot {
 
     /// Fetches `tokens`.
     pub async fn add_tokens(&mut self, client: &mut Client) {
-        // The rest of the page is useful without the tokens.
-        if let Ok(reply) = client.tokens(TokensRequest {}).await {
+        let call = tokio::time::timeout(OPTIONAL_WITHIN, client.tokens(TokensRequest {}));
+        if let Ok(Ok(reply)) = call.await {
             self.tokens = reply.into_inner().tokens;
         }
     }
@@ -87,7 +87,8 @@ impl Snapshot {
 const STRIPS_MAX: usize = 50;
 /// How far a service's card looks back.
 pub const OUTAGE_DAYS: usize = 30;
-const OFFERS_WITHIN: Duration = Duration::from_secs(1);
+/// How long a page waits for a part without which it is still useful.
+pub const OPTIONAL_WITHIN: Duration = Duration::from_secs(1);
 
 /// The service actions of a node, or `None` if it is not a member.
 pub async fn offers_of(mut client: Client, node: &str) -> Result<Option<NodeOffers>, Status> {

@@ -12,7 +12,7 @@ use ha_core::state::trust::Access;
 use http::StatusCode;
 use tonic::Status;
 
-/// A part that cannot be read shows the reason, because this page also leads to the others.
+/// A part that cannot be read shows the reason, so that the others stay usable.
 pub async fn show(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
     let status = status(request).await?;
     let policies = or_reason(policies(request, status.config_version).await)?;

@@ -7,6 +7,7 @@ mod tests;
 
 use crate::request::PageRequest;
 use crate::response::{self, Body, HttpResponse, status_of};
+use crate::snapshot::OPTIONAL_WITHIN;
 use crate::view::fields::{FieldError, Fields};
 use crate::view::tools as view;
 use agent::{Agent, within};
@@ -52,7 +53,9 @@ async fn page(
         super::settings::policies(request, version).await
     };
     // The tools must stay usable if the schedule or the reports cannot be read.
+    let policies = tokio::time::timeout(OPTIONAL_WITHIN, policies);
     let (policies, drills) = tokio::join!(policies, drill::reports(request));
+    let policies = policies.ok().and_then(Result::ok);
     let drills = drills.unwrap_or_default();
     let fields = Fields {
         values: request.form,
@@ -65,7 +68,7 @@ async fn page(
             frame,
             request.host.node(),
             fields,
-            policies.as_ref().ok(),
+            policies.as_ref(),
             &drills,
         ),
     )

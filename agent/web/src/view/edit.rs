@@ -231,7 +231,8 @@ fn introduction(job: &Job) -> Markup {
 
 /// The URL of the page `origin` with the banner for `version`.
 pub fn applied_url(origin: &str, version: u64) -> String {
-    format!("{origin}?{APPLIED}={version}")
+    let path = origin.split(['?', '#']).next().unwrap_or_default();
+    format!("{path}?{APPLIED}={version}")
 }
 
 /// The banner that confirms a change.

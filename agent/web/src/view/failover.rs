@@ -16,27 +16,25 @@ pub(super) fn report(event: &EventRecord, reports: Option<&[Failover]>) -> Marku
     if event.kind != "holder" || !event.text.contains(vip_moves::EPOCH) {
         return html! {};
     }
-    let link = html! { a.line href=(OWNER_HISTORY) { "Show the downtime" } };
     let Some(reports) = reports else {
-        return link;
+        return html! { a.line href=(OWNER_HISTORY) { "Show the failovers" } };
     };
     // The event and its report have the same timestamp.
     let found = reports
         .iter()
         .find(|f| f.kind == event.kind && f.at_ms == event.at_ms);
-    match found {
-        Some(f) if f.gap_ms.is_some() || f.told => timeline(f),
-        // The report is complete a few seconds after its event.
-        Some(_) => link,
-        None => html! {},
-    }
+    html! { @if let Some(report) = found { (timeline(report)) } }
 }
 
 fn timeline(f: &Failover) -> Markup {
-    let gap = f.gap_ms.map_or_else(|| "not measured".to_owned(), measured);
+    let gap = match f.gap_ms {
+        Some(ms) => format!("Downtime {}", measured(ms)),
+        None if f.told => "Downtime not measured".to_owned(),
+        None => "Failover report pending: reload the page".to_owned(),
+    };
     html! {
         details.course {
-            summary { "Downtime " (gap) @if let Some(n) = f.sessions_lost { ", " (count(n.into(), "session")) " lost" } }
+            summary { (gap) @if let Some(n) = f.sessions_lost { ", " (count(n.into(), "session")) " lost" } }
             table { tbody { @for line in &f.lines { tr {
                 td.quiet { (line.after_ms) " ms" }
                 td { b { (line.node) } " " (prose(&line.text)) }

@@ -31,8 +31,11 @@ pub(super) fn hooks(snapshot: &Snapshot) -> Markup {
             } }
         }
     };
+    let has_fault = hooks.iter().any(|hook| {
+        !hook.stopped.is_empty() || hook.nodes.iter().any(|node| !node.trouble.is_empty())
+    });
     html! {
-        details #hooks .fold hidden[hooks.is_empty()] {
+        details #hooks .fold open[has_fault] hidden[hooks.is_empty()] {
             summary { "Managed files" }
             table.plain.stack {
                 thead { tr { @for name in ["Hook", "Node", "State", "File", "Listed nodes"] { th scope="col" { (name) } } } }

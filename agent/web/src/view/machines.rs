@@ -240,6 +240,7 @@ impl<'a> Row<'a> {
             let socket = node.address.parse::<SocketAddr>();
             remarks.push(socket.map_or_else(|_| node.address.clone(), |at| at.ip().to_string()));
             remarks.extend((!node.version.is_empty()).then(|| format!("agent {}", node.version)));
+            remarks.extend((!node.voter).then(|| "learner".to_owned()));
             remarks.extend((node.role == "witness").then(|| node.role.clone()));
         } else if self.awaits_its_node() {
             remarks.push("has not joined".to_owned());
@@ -276,12 +277,14 @@ impl<'a> Row<'a> {
             .any(|at| at > 0);
         let can_patch = !self.awaits_its_node() && !machine.patch_requests(0).is_empty();
         let may_change = scene.allows(Access::Operator);
+        // A machine that is being patched or is rebooting is expected back.
+        let replaceable = self.node.filter(|node| !is_out && !node.restarting);
         html! {
             p.buttons {
                 @if is_out && has_deadline { a href={ "/patch/" (encoded(&machine.name)) } { "Progress" } }
                 @else if may_change && can_patch { (button("Patch", "patch", &machine.name, "small")) }
                 @if may_change && is_out { (button("Return", "return", &machine.name, "small go")) }
-                @if let Some(node) = self.node { (nodes::replace_button(scene, &node.name, "small")) }
+                @if let Some(node) = replaceable { (nodes::replace_button(scene, &node.name, "small")) }
             }
         }
     }

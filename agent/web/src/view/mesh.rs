@@ -8,8 +8,10 @@ use maud::{Markup, html};
 pub(super) fn meshes(snapshot: &Snapshot) -> Markup {
     let all = snapshot.status.meshes.iter();
     let meshes: Vec<_> = all.filter(|mesh| mesh.nodes.len() > 1).collect();
+    let mut ways = meshes.iter().flat_map(|mesh| &mesh.ways);
+    let has_fault = ways.any(|way| !way.broken.is_empty());
     html! {
-        details #mesh .fold hidden[meshes.is_empty() || snapshot.is_stale()] {
+        details #mesh .fold open[has_fault] hidden[meshes.is_empty() || snapshot.is_stale()] {
             summary { "Node connectivity" }
             @for mesh in meshes { (matrix(mesh)) }
         }

@@ -6,7 +6,6 @@ use super::settings::Policies;
 use super::{Frame, page};
 use ha_admin_client::drill::StoredReport;
 use ha_config_edit::interval_label;
-use ha_core::model::BackupSchedule;
 use ha_core::state::trust::Access;
 use maud::{Markup, html};
 
@@ -44,12 +43,12 @@ pub fn tools(
                         p.buttons { button.go { "Download backup" } }
                     }
                 }))
-                @if let Some(policies) = policies { (schedule(frame, policies.backup.as_deref())) }
+                (schedule(frame, policies))
             }
             section.card #bundle {
                 h2 { "Support bundle" }
                 p { "A text file with the cluster's status, events and configuration. For operators and admins, it also has the log and the system data of " strong { (node) } "." }
-                p { "It contains addresses, but no passwords or keys. Its first lines say what the service could not read." }
+                p { "It contains addresses, but no passwords or keys. Its first lines say what the agent could not collect." }
                 (requires(Access::Viewer, html! {
                     form method="post" action="/tools/bundle" {
                         (hidden("token", frame.token))
@@ -72,14 +71,14 @@ pub fn tools(
     page(frame, main)
 }
 
-fn schedule(frame: Frame<'_>, schedule: Option<&BackupSchedule>) -> Markup {
+fn schedule(frame: Frame<'_>, policies: Option<&Policies>) -> Markup {
     html! {
         h3 { "Scheduled backups" }
         p #backups {
-            @if let Some(schedule) = schedule {
-                strong { (interval_label(schedule)) "." } " Each node keeps the last " (schedule.keep) "."
-            } @else {
-                strong { "Off." }
+            @match policies.map(|policies| &policies.backup) {
+                Some(Some(schedule)) => { strong { (interval_label(schedule)) "." } " Each node keeps the last " (schedule.keep) "." }
+                Some(None) => strong { "Off." }
+                None => "The schedule cannot be read at present."
             }
             span.line.quiet { "A node with a schedule in its " code { "agent.toml" } " follows that instead." }
         }

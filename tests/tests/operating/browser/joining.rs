@@ -75,7 +75,6 @@ fn an_admin_adds_and_replaces_a_node() {
     ui.follow("main a[href='/join?replace=node-4']");
     ui.inspect("join-replace");
     ui.submit(&[]);
-    ui.click("main summary");
     ui.inspect("join-commands");
     let (plan, token) = dry_run(&ui, &cluster);
     assert!(
@@ -97,13 +96,13 @@ fn an_admin_adds_and_replaces_a_node() {
 
     ui.visit("/join");
     ui.submit(&[]);
-    ui.visit("/nodes");
+    ui.visit("/");
     ui.inspect("nodes-tokens");
     let id = ui.text("#tokens tbody th").expect("an unused token");
     ui.follow("#tokens a");
     ui.submit(&[]);
-    ui.wait_for("h1", "Nodes");
-    assert!(!ui.has(&format!("#token-{id}")) && !ui.has("#node-node-4"));
+    ui.wait_for("#machines", "node-1");
+    assert!(!ui.has(&format!("#token-{id}")) && !ui.has("#machine-node-4"));
 
     finish_the_setup(&ui);
     replace_the_certificate(&ui, &cluster);

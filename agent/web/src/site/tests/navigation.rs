@@ -62,6 +62,7 @@ async fn apply_returns_to_where_the_change_began() {
     for (path, form, origin, next) in [
         ("/edit/backups", BACKUPS, "", "/tools"),
         ("/edit/text", TEXT, "/configuration", "/configuration"),
+        ("/edit/text", TEXT, "/tools%23backup", "/tools"),
         ("/edit/text", TEXT, "//example.org", "/"),
         ("/edit/text", TEXT, "https://example.org", "/"),
         (

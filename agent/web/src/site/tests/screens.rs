@@ -97,6 +97,25 @@ async fn the_buttons_follow_the_role() {
 }
 
 #[tokio::test]
+async fn only_an_unexpected_absence_offers_a_replacement() {
+    for (admin, is_restarting, is_offered) in [
+        ("ready", false, true),
+        ("ready", true, false),
+        ("maint", false, false),
+    ] {
+        let agent = with_service();
+        {
+            let node = &mut agent.status.lock().unwrap().nodes[1];
+            node.state = "unreachable".into();
+            node.admin = admin.into();
+            node.restarting = is_restarting;
+        }
+        let page = page(&agent, "/", Access::Admin).await;
+        assert_eq!(page.contains("/join?replace=node-2"), is_offered, "{admin}");
+    }
+}
+
+#[tokio::test]
 async fn each_machine_has_one_row_and_one_patch_button() {
     // Six backends share a column.
     for (backends, columns) in [(2, 4), (6, 3)] {
