@@ -251,6 +251,11 @@
     };
   };
 
+  // A reload would cancel the navigation to a link that the user has just followed.
+  let leftAt = -Infinity;
+  addEventListener('beforeunload', () => { leftAt = performance.now(); });
+  const isLeaving = () => performance.now() - leftAt < DATA_MS;
+
   // Follows a long operation. Another node may answer after a failover, so a failure is retried.
   const poll = async () => {
     const late = setTimeout(offline, ANSWER_MS, LOST);
@@ -259,7 +264,7 @@
       if (answer.status >= 500) throw new Error(answer.statusText);
       const page = new DOMParser().parseFromString(await answer.text(), 'text/html');
       const fresh = page.getElementById('progress');
-      if (!fresh) return location.assign(body.dataset.poll);
+      if (!fresh) return isLeaving() ? setTimeout(poll, POLL_MS) : location.assign(body.dataset.poll);
       online();
       apply(() => update('progress', fresh.outerHTML));
       body.dataset.poll = page.body.dataset.poll ?? '';
