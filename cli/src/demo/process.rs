@@ -25,6 +25,8 @@ impl Process {
         let mut command = Command::new(program);
         command
             .args(args)
+            // The user's credentials belong to another cluster.
+            .env_remove("HA_CONTEXT")
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log);

@@ -13,7 +13,8 @@ const ACTIONS_MAX: usize = 256;
 const DEFAULT_USER: &str = "keepalived_script";
 const PRIVILEGES: &str =
     "the script runs as an action, inside the limits of the agent's systemd unit";
-const PRIVILEGES_REMEDY: &str = "before you restart the agent, grant what it needs as docs/advanced/actions.md#scripts shows";
+const PRIVILEGES_REMEDY: &str =
+    "before you restart the agent, grant what it needs as docs/advanced/actions.md#scripts shows";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Action {

@@ -36,11 +36,7 @@ pub(super) struct Server {
 }
 
 enum Power {
-    Off {
-        /// Set if the machine went off during a hang. It must then stay away until its checks have
-        /// failed, or a new VIP owner would continue to report the hang.
-        boots_from: Option<Instant>,
-    },
+    Off,
     On,
     /// The agent empties the machine, until this command exits.
     Draining(Process),
@@ -59,7 +55,7 @@ impl Server {
         };
         Server {
             index,
-            power: Power::Off { boots_from: None },
+            power: Power::Off,
             sign_in: application(Role::SignIn, layout.sign_in_port),
             sign_in_starts_at: None,
             spooler: application(Role::Spooler, layout.print_port),
@@ -73,16 +69,11 @@ impl Server {
         agents: &mut Agents,
     ) -> Result<(), Failure> {
         match (switch, &self.power) {
-            (Switch::PowerOff, Power::Off { .. }) => {}
             (Switch::PowerOff, _) => {
-                let boots_from = self.sign_in.is_hung().then(|| clock::now() + BOOT_TIME);
                 self.halt(agents).await;
-                self.power = Power::Off { boots_from };
+                self.power = Power::Off;
             }
-            (Switch::PowerOn, &Power::Off { boots_from }) => match boots_from {
-                Some(until) => self.power = Power::Booting { until },
-                None => self.boot(agents).await?,
-            },
+            (Switch::PowerOn, Power::Off) => self.boot(agents).await?,
             (Switch::Reboot, Power::On) => {
                 self.power = Power::Draining(agents.announce_shutdown(self.index)?);
             }
@@ -104,16 +95,15 @@ impl Server {
         if self.sign_in_starts_at.take_if(|at| now >= *at).is_some() {
             self.sign_in.start().await?;
         }
-        match &mut self.power {
-            Power::Draining(command) => {
-                // Nothing can refuse a shutdown, so it continues after any exit code.
-                if command.ended()?.is_some() {
-                    agents.terminate(self.index);
-                    self.power = Power::Stopping;
-                }
-            }
-            Power::Booting { until } if now >= *until => self.boot(agents).await?,
-            _ => {}
+        // Nothing can refuse a shutdown, so it continues after any exit code.
+        if let Power::Draining(command) = &mut self.power
+            && command.ended()?.is_some()
+        {
+            agents.terminate(self.index);
+            self.power = Power::Stopping;
+        }
+        if matches!(self.power, Power::Booting { until } if now >= until) {
+            self.boot(agents).await?;
         }
         Ok(())
     }
@@ -125,7 +115,7 @@ impl Server {
             let until = clock::now() + BOOT_TIME;
             Power::Booting { until }
         } else {
-            Power::Off { boots_from: None }
+            Power::Off
         };
     }
 
@@ -136,7 +126,7 @@ impl Server {
     /// What the panel shows.
     pub(super) fn state(&self) -> Value {
         let power = match self.power {
-            Power::Off { .. } => "off",
+            Power::Off => "off",
             Power::On => "on",
             Power::Draining(_) | Power::Stopping => "shutting-down",
             Power::Booting { .. } => "booting",
@@ -150,7 +140,7 @@ impl Server {
         };
         json!({
             "name": NODES[self.index],
-            "is_on": !matches!(self.power, Power::Off { .. } | Power::Booting { .. }),
+            "is_on": !matches!(self.power, Power::Off | Power::Booting { .. }),
             "power": power,
             "has_spooler": self.spooler.is_running(),
             "sign_in": sign_in,
