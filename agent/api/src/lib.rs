@@ -49,7 +49,6 @@ mod validate;
 pub mod web_access;
 mod work_queue;
 
-pub use actions::hooks::NoListedNode;
 pub use api::{Api, BackgroundTasks};
 
 /// The Raft node on the tokio runtime.

@@ -1,7 +1,6 @@
 //! Edits the managed configuration files on this machine. `ha_core::control::hooks` decides when,
 //! and `ha_hook_files` how.
 
-use ha_api::NoListedNode;
 use ha_api::context::Context;
 use ha_config::{AgentConfig, FileConfig};
 use ha_core::base::sync::lock;
@@ -158,7 +157,10 @@ impl ManagedFiles {
         let (file, old) = self.file(hook)?;
         let named = named(facts, hook);
         if named.is_empty() {
-            return Err(NoListedNode(hook).text());
+            return Err(format!(
+                "no node has the label {}, so the file is left unchanged",
+                hook.of
+            ));
         }
         let editor = file.editor.as_ref().ok_or_else(|| {
             format!(

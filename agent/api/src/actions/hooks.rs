@@ -20,38 +20,16 @@ const PROPOSED_WITHIN: Duration = Duration::from_secs(5);
 /// Delay after a rejected proposal, for example while another node is in maintenance.
 const AGAIN: Duration = Duration::from_secs(10);
 
-/// The fault of a hook whose file would list no node.
-///
-/// A report carries a hook's fault only as text, so this type both writes and recognises it.
-pub struct NoListedNode<'a>(pub &'a Hook);
-
-impl NoListedNode<'_> {
-    pub fn text(&self) -> String {
-        format!(
-            "no node has the label {}, so the file is left unchanged",
-            self.0.of
-        )
-    }
-}
-
-/// Whether the hook fails only because all nodes that it lists have yet to rejoin.
-pub(crate) fn only_awaits_rejoin(facts: &Facts, snapshot: &ControllerStatus, hook: &Hook) -> bool {
+/// Whether the hook cannot succeed before a node rejoins, because its file would list none.
+pub(crate) fn needs_rejoin(facts: &Facts, hook: &Hook) -> bool {
     let last_turn = facts.hooks.get(&hook.name);
     let has_stopped = last_turn.is_some_and(|turn| !turn.failed.is_empty());
-    if has_stopped || awaited_nodes(facts, hook).is_empty() {
-        return false;
-    }
-    let expected = NoListedNode(hook).text();
-    let reports = snapshot.reports.iter();
-    reports
-        .filter(|(node, _)| is_written_on(facts, hook, **node))
-        .filter_map(|(_, report)| report.details.hooks.get(&hook.name))
-        .all(|reported| reported.problem.is_empty() || reported.problem == expected)
+    !has_stopped && listed_nodes(facts, hook).is_empty() && !awaited_nodes(facts, hook).is_empty()
 }
 
 pub(crate) fn hook_statuses(facts: &Facts, snapshot: &ControllerStatus) -> Vec<pb::HookStatus> {
     let hooks = facts.config.hooks.iter();
-    let status = |hook: &ha_core::model::Hook| {
+    let status = |hook: &Hook| {
         let turn = facts.hooks.get(&hook.name);
         let nodes = facts.members.values();
         let mut nodes: Vec<_> = nodes

@@ -77,23 +77,16 @@ fn lose_and_restore(old: &Node, restored: &Node, new: &Node) -> String {
 }
 
 fn a_recovery_is_one_problem(restored: &Node) {
-    let wait_for_cards = |wanted: usize| {
-        wait::until("the problems of two failing hooks", BOUND, || {
-            let status = restored.status()?;
-            let is_grouped = of_kind(&status["conditions"], "hook-failed") == 2
-                && of_kind(&status["problems"], "hook-failed") == wanted
-                && of_kind(&status["problems"], "advisory") == 0
-                && status["advisories"]
-                    .to_string()
-                    .contains("label management")
-                && of_kind(&status["problems"], "rejoin") == 1;
-            is_grouped.then_some(()).ok_or(status.to_string())
-        });
-    };
-    wait_for_cards(0);
-    restored.must(&format!("mv {SPOC_CONF} {SPOC_CONF}.away"));
-    wait_for_cards(1);
-    restored.must(&format!("mv {SPOC_CONF}.away {SPOC_CONF}"));
+    wait::until("one problem for a recovery and two hooks", BOUND, || {
+        let status = restored.status()?;
+        let advisories = status["advisories"].to_string();
+        let is_grouped = of_kind(&status["conditions"], "hook-failed") == 2
+            && of_kind(&status["problems"], "hook-failed") == 0
+            && of_kind(&status["problems"], "advisory") == 0
+            && advisories.contains("label management")
+            && of_kind(&status["problems"], "rejoin") == 1;
+        is_grouped.then_some(()).ok_or(status.to_string())
+    });
 }
 
 fn an_old_machine_rejoins(old: &Node, restored: &Node) {

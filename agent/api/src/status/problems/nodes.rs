@@ -1,7 +1,7 @@
 //! The problems of whole nodes: lost quorum, and a node that is missing.
 
 use super::{Grouping, highest, listed, paragraph, words};
-use crate::actions::hooks::only_awaits_rejoin;
+use crate::actions::hooks::needs_rejoin;
 use crate::status::{any_of, starts};
 use ha_core::base::time::Timestamp;
 use ha_core::control::conditions::ConditionKind::{
@@ -122,7 +122,7 @@ impl Grouping<'_> {
         let facts = self.facts;
         let mut waiting = Vec::new();
         for hook in &facts.config.hooks {
-            if only_awaits_rejoin(facts, self.snapshot, hook) {
+            if needs_rejoin(facts, hook) {
                 waiting.extend(self.take(HookFailed, &hook.name));
             }
         }
