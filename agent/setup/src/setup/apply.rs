@@ -353,6 +353,12 @@ impl Work<'_> {
                 | BootstrapError::JoinTimedOut(_))
         );
         let done = result?;
+        // The unit gives only the default directory to the service's user.
+        if !ha_os::WINDOWS && config.data_dir != Path::new(ha_os::paths::data_dir()) {
+            let directory = config.data_dir.display().to_string();
+            let owner = format!("--reference={directory}");
+            system::run(&["chown", "-R", &owner, "--", &directory])?;
+        }
         for text in done.joined.notes {
             note(&format!("note: {text}"));
         }

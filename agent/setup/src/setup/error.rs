@@ -192,6 +192,8 @@ pub enum ReplaceError {
     OtherSetting { flag: &'static str, path: PathBuf },
     #[error("{name} is a working member of a cluster that has quorum: check that this is the right machine. To take it out of that cluster, first run `{}`. Nothing was changed", COMMANDS.stop)]
     Working { name: String },
+    #[error("the agent of {name} is running and its data is current, but the cluster cannot reach it: repair the network. To rejoin anyway, first run `{}`. Nothing was changed", COMMANDS.stop)]
+    CutOff { name: String },
     #[error(
         "the data of {name} belongs to another cluster, or predates a rotation of the CA: check that this is the right machine. To move the data aside anyway, use `ha-agent rejoin`. Nothing was changed"
     )]

@@ -68,15 +68,12 @@ pub(super) async fn request(
                 evidence.check_rejoin(config, &preview)?;
                 Some(Ok(preview))
             }
-            Err(why) if evidence.may_be_repeated() => {
-                let (PreviewError::Refused(reason) | PreviewError::Unavailable(reason)) = &why
-                else {
-                    return Err(why.into());
-                };
-                note(&format!(
-                    "note: {} keeps its data and does not rejoin ({reason})",
-                    config.name
-                ));
+            Err(PreviewError::Refused(reason)) if evidence.is_current_member() => {
+                note_kept(config, &reason);
+                None
+            }
+            Err(PreviewError::Unavailable(reason)) if evidence.works_in_this_cluster() => {
+                note_kept(config, &reason);
                 None
             }
             Err(why) => return Err(why.into()),
@@ -101,6 +98,13 @@ pub(super) async fn request(
         settings: Vec::new(),
         membership: Membership::Join { address, token },
     })
+}
+
+fn note_kept(config: &AgentConfig, reason: &str) {
+    let name = &config.name;
+    note(&format!(
+        "note: {name} keeps its data and does not rejoin ({reason})"
+    ));
 }
 
 /// Refuses the options that contradict `agent.toml`.
@@ -186,12 +190,15 @@ impl Evidence {
         matches!(self.listed, Some(NodeState::Fenced | NodeState::Reverted))
     }
 
-    /// Whether an earlier run may have used the token. A stopped agent that the cluster does not
-    /// list must not be started, because it could answer for the virtual IP too.
-    fn may_be_repeated(self) -> bool {
-        let is_stale = self.is_outdated || self.is_listed_as_stale();
-        let belongs = self.listed.is_some() || (self.is_running && !self.has_other_ca);
-        belongs && !is_stale
+    /// Whether the cluster lists this data, so that an earlier run may have used the token. Setup
+    /// must not start an agent that is not listed, because it could answer for the virtual IP too.
+    fn is_current_member(self) -> bool {
+        self.listed.is_some() && !self.is_outdated && !self.is_listed_as_stale()
+    }
+
+    /// Whether the node needs no rejoin, although the member of `--join` cannot admit one now.
+    fn works_in_this_cluster(self) -> bool {
+        self.is_current_member() || (self.is_working && !self.has_other_ca && !self.is_outdated)
     }
 
     fn check_rejoin(self, config: &AgentConfig, preview: &JoinPreview) -> Result<(), ReplaceError> {
@@ -203,6 +210,10 @@ impl Evidence {
         }
         if self.is_working {
             return Err(ReplaceError::Working { name });
+        }
+        // It may only be cut off, and return at any moment.
+        if self.is_running && self.is_current_member() {
+            return Err(ReplaceError::CutOff { name });
         }
         // A node that was off during a rotation lacks the new CA, but the cluster has its address.
         let has_its_address = old.is_some_and(|old| old.listen == config.listen.to_string());
@@ -256,6 +267,30 @@ mod tests {
         check(listed_as(NodeState::Reverted), "10.0.0.1:7400", true).unwrap();
         let clone = check(listed_as(NodeState::Follower), "10.0.0.2:7400", true);
         assert!(matches!(clone, Err(ReplaceError::StillRunning { .. })));
+    }
+
+    #[test]
+    fn a_running_member_that_is_only_cut_off_is_not_stopped() {
+        let stopped = Evidence {
+            listed: Some(NodeState::Unreachable),
+            ..Evidence::default()
+        };
+        check(stopped, "10.0.0.1:7400", false).unwrap();
+        let running = Evidence {
+            is_running: true,
+            ..stopped
+        };
+        let refused = check(running, "10.0.0.1:7400", false);
+        assert!(matches!(refused, Err(ReplaceError::CutOff { .. })));
+    }
+
+    #[test]
+    fn a_running_agent_from_before_a_restore_does_not_count_as_set_up() {
+        let unlisted = Evidence {
+            is_running: true,
+            ..Evidence::default()
+        };
+        assert!(!unlisted.is_current_member() && !unlisted.works_in_this_cluster());
     }
 
     #[test]
