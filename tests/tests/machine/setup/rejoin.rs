@@ -31,7 +31,11 @@ fn the_command_of_the_rejoin_page_suits_an_old_machine_and_a_new_one() {
 
     let for_new = command_of_page(restored, "node-3");
     old.refuses(&for_new, "this machine is node-1, not node-3");
-    restored.refuses(&for_new, "this machine is node-2, not node-3");
+    // A running agent creates files of its own, which `refuses` would count as a change.
+    let failed = restored.shell(&for_new);
+    let is_refused = failed.stderr.contains("this machine is node-2, not node-3");
+    assert!(is_refused && failed.code == Some(1), "{failed:?}");
+    restored.must("systemctl is-active ha-agent && ! ls -d /var/lib/ha-agent/before-*");
     an_old_machine_rejoins(old, restored);
     a_running_agent_is_stopped_first(old, restored);
 
