@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use crate::linux::packet::frames::Mac;
 use crate::types::format_mac;
 
-const MANUAL: &str = "See docs/advanced/direct-mode.md#prepare-a-receive-only-server";
+const MANUAL: &str = "See docs/advanced/direct-mode.md";
 
 #[derive(Debug, thiserror::Error)]
 pub(in crate::linux::direct) enum ProbeProblem {
