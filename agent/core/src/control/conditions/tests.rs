@@ -164,6 +164,10 @@ impl Site {
 
     /// Runs the tracker. Returns each change as `SECOND NAME SEVERITY`, counting from 0.
     fn run(&mut self, seconds: u64) -> Vec<String> {
+        self.run_with(seconds, Site::conditions)
+    }
+
+    fn run_with(&mut self, seconds: u64, observe: impl Fn(&Site) -> Vec<Condition>) -> Vec<String> {
         let mut all = Vec::new();
         for second in 0..seconds {
             let (time, facts) = (
@@ -172,9 +176,9 @@ impl Site {
             );
             let (viewpoint, conditions) = match self.has_quorum {
                 true if self.follows => (Viewpoint::Follower, Vec::new()),
-                true => (Viewpoint::Leader, self.conditions()),
-                false if self.survivor == Some(node(1)) => (Viewpoint::Survivor, self.conditions()),
-                false => (Viewpoint::Stale, self.conditions()),
+                true => (Viewpoint::Leader, observe(self)),
+                false if self.survivor == Some(node(1)) => (Viewpoint::Survivor, observe(self)),
+                false => (Viewpoint::Stale, observe(self)),
             };
             for change in self.tracker.step(time, &facts, viewpoint, conditions) {
                 let (Change::Record(what) | Change::Raise(what) | Change::Resolve(what)) = &change;

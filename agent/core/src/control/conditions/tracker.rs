@@ -227,7 +227,7 @@ impl Tracker {
                     && self.open.1.contains_key(&key)
                     && unreported_conditions(facts).contains_key(&key);
             }
-            let ends = self.ends(now.saturating_since(since), facts);
+            let ends = self.ends(now, now.saturating_since(since), facts);
             let ends = ends.chain(self.eased(now, facts));
             let notes = self.beginnings(now, facts).chain(ends).take(CHANGES_MAX);
             changes.extend(notes.map(Change::Record));
@@ -364,7 +364,22 @@ impl Tracker {
         })
     }
 
-    fn ends(&self, led_for: Duration, facts: &Facts) -> impl Iterator<Item = TypedEvent> {
+    /// Whether the outage of `backend` continues on a port whose alert has yet to begin. An end
+    /// before that would announce a recovery.
+    fn awaits_port_down(&self, now: Instant, facts: &Facts, backend: &str) -> bool {
+        self.seen.iter().any(|((kind, port), seen)| {
+            *kind == ConditionKind::PortDown
+                && leads_to(facts, port, backend)
+                && !self.has_lasted(seen, now)
+        })
+    }
+
+    fn ends(
+        &self,
+        now: Instant,
+        led_for: Duration,
+        facts: &Facts,
+    ) -> impl Iterator<Item = TypedEvent> {
         let is_seen = |kind, subject: &str| self.seen.contains_key(&(kind, subject.to_owned()));
         // A condition is not over merely because this node cannot observe it.
         let is_observable = move |(kind, subject): &Key| match kind {
@@ -380,20 +395,14 @@ impl Tracker {
             | ConditionKind::ProbeMissing
             | ConditionKind::BackupFailed => !is_seen(ConditionKind::NodeDown, subject),
             // The outage of the whole service hides that of a port.
-            ConditionKind::PortDown => {
-                let frontend = port_of_subject(subject).map(|(frontend, _)| frontend);
-                !self.seen.iter().any(|((kind, name), seen)| match kind {
-                    ConditionKind::VipDown => true,
-                    ConditionKind::BackendDown => {
-                        seen.condition.severity == Severity::Critical
-                            && facts
-                                .frontends_of(name)
-                                .iter()
-                                .any(|f| Some(f.name.as_str()) == frontend)
-                    }
-                    _ => false,
-                })
-            }
+            ConditionKind::PortDown => !self.seen.iter().any(|((kind, name), seen)| match kind {
+                ConditionKind::VipDown => true,
+                ConditionKind::BackendDown => {
+                    seen.condition.severity == Severity::Critical && leads_to(facts, subject, name)
+                }
+                _ => false,
+            }),
+            ConditionKind::BackendDown => !self.awaits_port_down(now, facts, subject),
             // Without a VIP owner, nobody sees the requests.
             ConditionKind::ServerHung => !is_seen(ConditionKind::VipDown, ""),
             ConditionKind::Connectivity | ConditionKind::Consistency => false,
@@ -464,6 +473,14 @@ fn server_named(facts: &Facts, path: &str) -> Option<ServerId> {
 fn is_passive(facts: &Facts, path: &str) -> bool {
     let place = server_named(facts, path).and_then(|id| placement::of(facts, id));
     place.is_some_and(|place| server_status::is_passive(facts, &Overlay::default(), &place))
+}
+
+/// Whether the frontend of `port`, the subject of a `port-down`, uses this backend.
+fn leads_to(facts: &Facts, port: &str, backend: &str) -> bool {
+    port_of_subject(port).is_some_and(|(name, _)| {
+        let frontends = facts.frontends_of(backend);
+        frontends.iter().any(|frontend| frontend.name == name)
+    })
 }
 
 fn is_port_configured(facts: &Facts, subject: &str) -> bool {

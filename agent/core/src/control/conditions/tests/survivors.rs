@@ -18,6 +18,22 @@ fn serving_site() -> Site {
 }
 
 #[test]
+fn an_outage_that_continues_on_one_port_leaves_no_gap_between_the_alerts() {
+    let only = |kind, subject: &str| vec![Condition::new(kind, subject, Critical, String::new())];
+    let port = crate::control::availability::subject_of_port("f", 515);
+    for is_survivor in [false, true] {
+        let mut site = serving_site();
+        Arc::make_mut(&mut site.state.facts).active_version = crate::base::version::CURRENT.max;
+        site.has_quorum = !is_survivor;
+        site.survivor = is_survivor.then_some(node(1));
+        let whole = site.run_with(30, |_| only(ConditionKind::BackendDown, "b"));
+        assert_eq!(whole, ["2 backend-down crit"]);
+        let partial = site.run_with(30, |_| only(ConditionKind::PortDown, &port));
+        assert_eq!(partial, ["2 port-down crit", "2 backend-up crit"]);
+    }
+}
+
+#[test]
 fn the_alert_follows_the_service_and_ends_once() {
     let mut site = serving_site();
     site.has_quorum = false;

@@ -102,7 +102,8 @@ impl Tracker {
         }
         let ((viewpoint, since), recorded) = (self.viewpoint, open_conditions(facts));
         let knows_backends = viewpoint != Viewpoint::Stale && now >= since + OUTAGE_KNOWN_WITHIN;
-        self.raised.retain(|key| {
+        let mut raised = std::mem::take(&mut self.raised);
+        raised.retain(|key| {
             let seen = self.seen.get(key).map(|seen| &seen.condition);
             let persists = match key.0 {
                 // A survivor's log may be outdated.
@@ -111,6 +112,7 @@ impl Tracker {
                     let is_observed = viewpoint == Viewpoint::Leader || knows_backends;
                     !is_observed || seen.is_some() || recorded.get(key) == Some(&Severity::Critical)
                 }
+                ConditionKind::BackendDown if self.awaits_port_down(now, facts, &key.1) => true,
                 _ => {
                     !knows_backends
                         || seen.is_some_and(|c| c.severity == Severity::Critical)
@@ -123,6 +125,7 @@ impl Tracker {
             }
             persists
         });
+        self.raised = raised;
         changes
     }
 }
