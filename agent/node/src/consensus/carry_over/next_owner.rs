@@ -10,6 +10,7 @@ use ha_core::base::time::{Instant, Timestamp};
 use ha_core::base::version::CURRENT;
 use ha_core::control::carry_over::{
     CARRIED_MAX, CarriedList, LIST_WAIT, Ledger, ListReply, PassedConnections, SINCE, SessionOrder,
+    list_interval,
 };
 use ha_core::control::tickle::ClientConnection;
 use ha_core::model::Protocol;
@@ -22,8 +23,10 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 
-/// How often the deadlines are checked while no list arrives.
+/// The longest time between two checks of the deadlines.
 const EXPIRY_INTERVAL: Duration = Duration::from_millis(350);
+/// How long before the next list the sessions are reviewed, so that its reply has the new orders.
+const AHEAD_OF_LIST: Duration = Duration::from_millis(50);
 
 /// Replicates a use of a sticky session.
 type Refresh = dyn Fn(StickKey, StickEntry) + Send + Sync;
@@ -136,12 +139,13 @@ impl NextOwner {
         initial_timeout: Duration,
     ) {
         let this = &consensus.carry_over().next_owner;
+        let mut pause = EXPIRY_INTERVAL;
         loop {
             let is_busy = this.awaits_list() || !lock(&this.ledger).is_empty();
             tokio::select! {
                 biased;
                 () = this.changed.notified() => {}
-                () = env.clock.sleep(EXPIRY_INTERVAL), if is_busy => {}
+                () = env.clock.sleep(pause), if is_busy => {}
             }
             let now = env.clock.now();
             let timing = consensus.facts().timing_settings(initial_timeout);
@@ -162,6 +166,13 @@ impl NextOwner {
             if blocking(&env, work).await.is_none() {
                 return;
             }
+            // Only the VIP owner gives orders.
+            pause = if owns_vip {
+                let next_list = list_interval(this.passed().len());
+                EXPIRY_INTERVAL.min(next_list - AHEAD_OF_LIST)
+            } else {
+                EXPIRY_INTERVAL
+            };
         }
     }
 
