@@ -42,6 +42,7 @@ excuses! {
     CLOCK_AFTER_BOOT 1 "exception: a clock steps soon after a boot",
     OWNER_CUT_OFF 1 "exception: a cut-off only voter moves devices",
     SURVIVOR_RESTART 1 "exception: a survivor that restarts loses its sticky sessions",
+    LOST_OWNER 1 "exception: the VIP owner fails before it has reported a failing service",
     UNSTORED_ALERT 1 "exception: a cluster that cannot write sends no alert",
     UNSTORED_MOVE 1 "exception: a full disk or a lost quorum loses a sticky session",
 }

@@ -73,7 +73,7 @@ pub(super) fn check_alerts(site: &Site) {
         });
         if is_due && !has_alert(site) {
             site.violate_unless(
-                excuse_for_new_owner(site, ALERTED_AFTER),
+                excuse_for_new_owner(site, ALERTED_AFTER).or(excuse_for_lost_owner(site, node)),
                 format!(
                     "truth: a service fails, but neither node-{node} nor another node has alerted"
                 ),
@@ -86,6 +86,16 @@ fn excuse_for_new_owner(site: &Site, due_after: u64) -> Option<Excuse> {
     proxy::owner(site)?;
     let is_new = now() <= site.with(|m| m.waits.claimed_at()) + due_after;
     is_new.then_some(excuses::LATE_REPORT)
+}
+
+/// Only the VIP owner sees connects fail. If it fails before its alert is due, `node` can time the
+/// outage only from that failure.
+fn excuse_for_lost_owner(site: &Site, node: usize) -> Option<Excuse> {
+    let (owner, lost_at) = site.with(|m| m.waits.last_owner())?;
+    let has_failed = !site.universe.is_started(owner) || !site.machine(owner, |m| m.is_heard());
+    let lost_for = now() - lost_at;
+    let was_young = site.with(|m| m.truth.witnessed_for[node]) <= lost_for + ALERTED_AFTER;
+    (has_failed && was_young && lost_for <= ALERTED_AFTER).then_some(excuses::LOST_OWNER)
 }
 
 fn has_alert(site: &Site) -> bool {

@@ -135,6 +135,12 @@ impl Waits {
         self.answered_at.get(&node).copied().unwrap_or_else(now)
     }
 
+    /// The node that the devices last reached at the VIP, and when.
+    pub fn last_owner(&self) -> Option<(usize, u64)> {
+        let answers = self.answered_at.iter().map(|(node, at)| (*node, *at));
+        answers.max_by_key(|(_, at)| *at)
+    }
+
     pub const fn claimed_at(&self) -> u64 {
         self.claimed_at
     }
