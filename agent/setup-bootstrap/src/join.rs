@@ -41,7 +41,8 @@ pub async fn join(
     check: Option<SegmentCheck>,
 ) -> Result<JoinOutcome, BootstrapError> {
     crate::claim(config)?;
-    join_as(config, address, token, id, JoinMode::New, check).await
+    let admission = request_admission(config, address, token, id, JoinMode::New, check).await?;
+    admission.store(config)
 }
 
 /// Like [`join`], but takes the place of the member with this node's name.
@@ -55,7 +56,9 @@ pub async fn replace(
     check: Option<SegmentCheck>,
 ) -> Result<JoinOutcome, BootstrapError> {
     crate::claim(config)?;
-    join_as(config, address, token, None, JoinMode::Member, check).await
+    let admission =
+        request_admission(config, address, token, None, JoinMode::Member, check).await?;
+    admission.store(config)
 }
 
 pub struct JoinOutcome {
@@ -74,15 +77,24 @@ pub(crate) enum JoinMode {
     Member,
 }
 
-/// Sends the join request and writes the new node into the empty data directory of `config`.
-pub(crate) async fn join_as(
+/// The cluster's reply to a join. The token is used up, and this machine has stored nothing yet.
+pub(crate) struct Admission {
+    address: String,
+    me: NodeId,
+    key: Vec<u8>,
+    signing_request: Vec<u8>,
+    reply: pb::JoinReply,
+}
+
+/// Repeats the join request until the cluster admits or refuses the node.
+pub(crate) async fn request_admission(
     config: &AgentConfig,
     address: &str,
     token: &Token,
     id: Option<NodeId>,
     mode: JoinMode,
     check: Option<SegmentCheck>,
-) -> Result<JoinOutcome, BootstrapError> {
+) -> Result<Admission, BootstrapError> {
     let (key, signing_request) = request()?;
     let me = id.unwrap_or_else(new_id);
     let member = member(config, me);
@@ -131,61 +143,82 @@ pub(crate) async fn join_as(
             }
         }
     };
-    let timing = Timing::from_word(&reply.timing).ok_or_else(|| BootstrapError::UnknownTiming {
+    Ok(Admission {
         address: address.to_owned(),
-        timing: reply.timing.clone(),
-    })?;
-    let cluster_id = reply
-        .cluster_id
-        .parse()
-        .map_err(BootstrapError::ClusterId)?;
-    let identity = Identity {
-        generation: reply.cluster_generation.max(1),
-        ..Identity::new(
-            me,
-            cluster_id,
-            new_id(),
-            timing,
-            Duration::from_millis(reply.promise_ms),
-        )
-    };
-    let bad_reply = |what| BootstrapError::BadCredentials {
-        address: address.to_owned(),
-        what,
-        name: config.name.clone(),
-    };
-    let claims = CertificateClaims::of(&reply.certificate)?;
-    if claims.subject != Subject::Node(me)
-        || claims.cluster != cluster_id
-        || claims.key != requested_key(&signing_request)?
-    {
-        return Err(bad_reply("a certificate for another node"));
-    }
-    let seal = SealKey(
-        reply
-            .seal
-            .try_into()
-            .map_err(|_| bad_reply("an invalid seal key"))?,
-    );
-    Keyring {
-        generation: reply.generation,
-        authorities: reply.authorities,
-        crosses: Vec::new(),
-        certificate: reply.certificate,
-        key: key.serialize_der().into(),
-        seal,
-    }
-    .save(&config.data_dir)?;
-    TrustStore::open(&config.data_dir)?;
-    // Create the log before the identity, so that a missing log always means a lost log.
-    drop(SledStore::create(&config.data_dir, identity.store)?);
-    identity.save(&config.data_dir)?;
-    let notes = reply.notes.iter().map(|n| printable(n).into_owned());
-    Ok(JoinOutcome {
-        identity,
-        cluster: reply.cluster,
-        notes: notes.collect(),
+        me,
+        key: key.serialize_der(),
+        signing_request,
+        reply,
     })
+}
+
+impl Admission {
+    /// Writes the new node into the empty data directory of `config`.
+    pub(crate) fn store(self, config: &AgentConfig) -> Result<JoinOutcome, BootstrapError> {
+        let Admission {
+            address,
+            me,
+            key,
+            signing_request,
+            reply,
+        } = self;
+        let timing =
+            Timing::from_word(&reply.timing).ok_or_else(|| BootstrapError::UnknownTiming {
+                address: address.clone(),
+                timing: reply.timing.clone(),
+            })?;
+        let cluster_id = reply
+            .cluster_id
+            .parse()
+            .map_err(BootstrapError::ClusterId)?;
+        let identity = Identity {
+            generation: reply.cluster_generation.max(1),
+            ..Identity::new(
+                me,
+                cluster_id,
+                new_id(),
+                timing,
+                Duration::from_millis(reply.promise_ms),
+            )
+        };
+        let bad_reply = |what| BootstrapError::BadCredentials {
+            address: address.clone(),
+            what,
+            name: config.name.clone(),
+        };
+        let claims = CertificateClaims::of(&reply.certificate)?;
+        if claims.subject != Subject::Node(me)
+            || claims.cluster != cluster_id
+            || claims.key != requested_key(&signing_request)?
+        {
+            return Err(bad_reply("a certificate for another node"));
+        }
+        let seal = SealKey(
+            reply
+                .seal
+                .try_into()
+                .map_err(|_| bad_reply("an invalid seal key"))?,
+        );
+        Keyring {
+            generation: reply.generation,
+            authorities: reply.authorities,
+            crosses: Vec::new(),
+            certificate: reply.certificate,
+            key: key.into(),
+            seal,
+        }
+        .save(&config.data_dir)?;
+        TrustStore::open(&config.data_dir)?;
+        // Create the log before the identity, so that a missing log always means a lost log.
+        drop(SledStore::create(&config.data_dir, identity.store)?);
+        identity.save(&config.data_dir)?;
+        let notes = reply.notes.iter().map(|n| printable(n).into_owned());
+        Ok(JoinOutcome {
+            identity,
+            cluster: reply.cluster,
+            notes: notes.collect(),
+        })
+    }
 }
 
 pub(crate) enum JoinError {

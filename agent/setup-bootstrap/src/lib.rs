@@ -12,7 +12,7 @@ pub mod staging;
 
 pub use error::{BootstrapError, UnfitSegment};
 pub use join::{JoinOutcome, SegmentCheck, join, replace};
-pub use rejoin::{check_stopped, rejoin};
+pub use rejoin::{Readmitted, RejoinOutcome, check_stopped, rejoin};
 pub use restore::restore;
 
 use crate::identity::Identity;

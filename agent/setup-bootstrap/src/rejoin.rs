@@ -2,7 +2,7 @@
 
 use crate::error::BootstrapError;
 use crate::identity::{Identity, IdentityError};
-use crate::join::{JoinMode, JoinOutcome, join_as};
+use crate::join::{Admission, JoinMode, JoinOutcome, request_admission};
 use crate::staging;
 use ha_config::AgentConfig;
 use ha_core::base::id::NodeId;
@@ -16,8 +16,29 @@ pub struct RejoinOutcome {
     pub kept: PathBuf,
 }
 
-/// Replaces the member with this node's name and moves the previous data aside. Nothing changes
-/// until the cluster has agreed.
+/// A node that the cluster has admitted again, and that still has its previous data.
+#[must_use]
+pub struct Readmitted {
+    admission: Admission,
+    data_dir: PathBuf,
+    staged: AgentConfig,
+}
+
+impl Readmitted {
+    /// Writes the new data, and moves the previous data aside.
+    ///
+    /// # Errors
+    /// The cluster's reply is invalid, or a write fails.
+    pub fn commit(self) -> Result<RejoinOutcome, BootstrapError> {
+        let stored = self.admission.store(&self.staged);
+        let joined = stored.inspect_err(|_| discard(&self.staged))?;
+        let kept = staging::commit(&self.data_dir, wall_now())?;
+        Ok(RejoinOutcome { joined, kept })
+    }
+}
+
+/// Replaces the member with this node's name. The node's own data does not change before
+/// [`Readmitted::commit`].
 ///
 /// # Errors
 /// An agent is running here, the member refuses, or a write fails.
@@ -26,7 +47,7 @@ pub async fn rejoin(
     address: &str,
     token: &Token,
     id: Option<NodeId>,
-) -> Result<RejoinOutcome, BootstrapError> {
+) -> Result<Readmitted, BootstrapError> {
     // Staging would discard the new data of an interrupted swap.
     staging::finish(&config.data_dir)?;
     check_stopped(&config.data_dir)?;
@@ -35,10 +56,16 @@ pub async fn rejoin(
         data_dir: staging::stage(&config.data_dir)?,
         ..config.clone()
     };
-    let joined = join_as(&staged, address, token, id, JoinMode::Member, None).await;
-    let joined = joined.inspect_err(|_| drop(ha_os::fs::remove_dir_all(&staged.data_dir)))?;
-    let kept = staging::commit(&config.data_dir, wall_now())?;
-    Ok(RejoinOutcome { joined, kept })
+    let answer = request_admission(config, address, token, id, JoinMode::Member, None).await;
+    Ok(Readmitted {
+        admission: answer.inspect_err(|_| discard(&staged))?,
+        data_dir: config.data_dir.clone(),
+        staged,
+    })
+}
+
+fn discard(staged: &AgentConfig) {
+    ha_os::fs::remove_dir_all(&staged.data_dir).ok();
 }
 
 /// Checks that no agent is using `data_dir`, which may be empty or damaged.

@@ -258,7 +258,8 @@ pub async fn rejoin(args: RejoinArgs, output: Output) -> Result<(), BoxError> {
         Err(why @ PreviewError::Unsupported) => eprintln!("warning: cannot ask {address} for this node's labels ({why}): the node loses the servers of any label that agent.toml lacks"),
         Err(why) => return Err(why.into()),
     }
-    let done = ha_setup_bootstrap::rejoin(&agent, &address, &token, id).await?;
+    let admitted = ha_setup_bootstrap::rejoin(&agent, &address, &token, id).await?;
+    let done = admitted.commit()?;
     let JoinOutcome {
         identity,
         cluster,

@@ -21,7 +21,6 @@ use ha_os::fs::FileMode;
 use ha_os::process::StopSignal;
 use ha_os::service::{self, COMMANDS, Status};
 use ha_proto::control::StatusReply;
-use ha_setup_bootstrap::BootstrapError;
 use ha_trust::token::Token;
 use std::path::Path;
 use std::time::Duration;
@@ -48,7 +47,7 @@ pub(super) struct Work<'a> {
 #[derive(Default)]
 struct Progress {
     undos: Vec<Undo>,
-    /// This run has begun to create, join or restore the cluster, or may have rejoined it.
+    /// This run has begun to create, join or restore the cluster, or has rejoined it.
     entered: bool,
     /// The agent has run, so the cluster may have made it a voter.
     started: bool,
@@ -345,14 +344,9 @@ impl Work<'_> {
         let config = &self.node.config;
         ha_os::fs::set_private_umask();
         ha_os::fs::prepare_service_data(&config.data_dir).map_err(about(&config.data_dir))?;
-        let result = ha_setup_bootstrap::rejoin(config, address, token, None).await;
-        progress.entered = !matches!(
-            result,
-            Err(BootstrapError::StillRunning(_)
-                | BootstrapError::JoinRefused(_)
-                | BootstrapError::JoinTimedOut(_))
-        );
-        let done = result?;
+        let admitted = ha_setup_bootstrap::rejoin(config, address, token, None).await?;
+        progress.entered = true;
+        let done = admitted.commit()?;
         // The unit gives only the default directory to the service's user.
         if !ha_os::WINDOWS && config.data_dir != Path::new(ha_os::paths::data_dir()) {
             let directory = config.data_dir.display().to_string();
@@ -372,7 +366,7 @@ impl Work<'_> {
         if self.request.rejoins() && progress.entered {
             self.record(&progress);
             return format!(
-                "nothing was undone, because the cluster may have admitted {name} again: correct the fault (see `{}`), run `{}` and repeat this command",
+                "nothing was undone, because the cluster has admitted {name} again: correct any fault (see `{}`), run `{}` and repeat this command",
                 COMMANDS.logs, COMMANDS.stop
             );
         }
