@@ -1,7 +1,12 @@
 //! Leaves the terms and epochs out of the stored texts about a move of the VIP, for display only.
 
 /// Occurs in the text of every change of the VIP owner, and in that of no other event.
-pub const EPOCH: &str = ", epoch ";
+const EPOCH: &str = ", epoch ";
+
+/// Whether the text of a `holder` event records a change of the VIP owner.
+pub fn is_owner_change(text: &str) -> bool {
+    text.contains(EPOCH)
+}
 
 /// Rewords the text of an owner change. Any other text is returned unchanged.
 pub fn event(text: &str) -> String {

@@ -105,12 +105,7 @@ impl Screen {
         let mut snapshot = snapshot::fetch(&client, source.host.wall().0).await?;
         if self.kind == ScreenKind::Services {
             snapshot.add_outages(&mut client, &self.zone).await;
-            if source.role >= Access::Operator && snapshot.status.cut_off.is_empty() {
-                snapshot.add_offers(&client).await;
-            }
-            if source.role >= Access::Admin && snapshot.status.cut_off.is_empty() {
-                snapshot.add_tokens(&mut client).await;
-            }
+            snapshot.add_actions(&client, source.role).await;
         }
         let (mut recent, mut sessions) = (Vec::new(), None);
         if matches!(self.kind, ScreenKind::Node | ScreenKind::Server) {

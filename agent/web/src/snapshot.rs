@@ -3,6 +3,7 @@
 use crate::Client;
 use ha_config::month::Day;
 use ha_config::time_text::TimeZone;
+use ha_core::state::trust::Access;
 use ha_proto::control::{
     BackendStats, EventRecord, EventsRequest, NodeOffers, NotifiesRequest, NotifyInfo,
     OffersRequest, OutagesReply, OutagesRequest, ServerStatus, Stats, StatsReply, StatsRequest,
@@ -54,8 +55,17 @@ impl Snapshot {
         }
     }
 
-    /// Fetches `offers`.
-    pub async fn add_offers(&mut self, client: &Client) {
+    /// Fetches `offers` and `tokens`, as far as `role` may act on them.
+    pub async fn add_actions(&mut self, client: &Client, role: Access) {
+        if role < Access::Operator || !self.status.cut_off.is_empty() {
+            return;
+        }
+        let (offers, tokens) = tokio::join!(self.fetch_offers(client), tokens(client, role));
+        self.offers = offers;
+        self.tokens = tokens.unwrap_or_default();
+    }
+
+    async fn fetch_offers(&self, client: &Client) -> Vec<NodeOffers> {
         let failed = self.status.problems.iter().flat_map(|p| &p.failed_services);
         let nodes = BTreeSet::from_iter(failed.map(|service| service.node.as_str()));
         // A slow node must neither hold up the page nor hide the buttons of the others.
@@ -63,18 +73,10 @@ impl Snapshot {
             .into_iter()
             .map(|node| tokio::time::timeout(OPTIONAL_WITHIN, offers_of(client.clone(), node)));
         let replies = futures_util::future::join_all(calls).await;
-        self.offers = replies
+        replies
             .into_iter()
             .filter_map(|reply| reply.ok()?.ok()?)
-            .collect();
-    }
-
-    /// Fetches `tokens`.
-    pub async fn add_tokens(&mut self, client: &mut Client) {
-        let call = tokio::time::timeout(OPTIONAL_WITHIN, client.tokens(TokensRequest {}));
-        if let Ok(Ok(reply)) = call.await {
-            self.tokens = reply.into_inner().tokens;
-        }
+            .collect()
     }
 
     /// Whether the agent has no quorum, so that it only remembers most of the data.
@@ -89,6 +91,15 @@ const STRIPS_MAX: usize = 50;
 pub const OUTAGE_DAYS: usize = 30;
 /// How long a page waits for a part without which it is still useful.
 pub const OPTIONAL_WITHIN: Duration = Duration::from_secs(1);
+
+async fn tokens(client: &Client, role: Access) -> Option<Vec<TokenInfo>> {
+    if role < Access::Admin {
+        return None;
+    }
+    let mut client = client.clone();
+    let reply = tokio::time::timeout(OPTIONAL_WITHIN, client.tokens(TokensRequest {})).await;
+    Some(reply.ok()?.ok()?.into_inner().tokens)
+}
 
 /// The service actions of a node, or `None` if it is not a member.
 pub async fn offers_of(mut client: Client, node: &str) -> Result<Option<NodeOffers>, Status> {

@@ -109,11 +109,11 @@ impl<'a> Edit<'a> {
     fn new(request: &'a PageRequest<'a>, mut state: Form) -> Result<Self, Status> {
         // A domain password serves one request, and is neither held nor sent back.
         state.remove(TEST_PASSWORD);
+        let job = state::job(&request.parts[0], &Form::read(state.get("target")))?;
         // A label gives the server other names, so its page will no longer exist.
-        if !state.get("label").is_empty() {
+        if matches!(job, Job::ChangeServer { .. }) && !state.get("label").is_empty() {
             state.remove(ORIGIN);
         }
-        let job = state::job(&request.parts[0], &Form::read(state.get("target")))?;
         Ok(Edit {
             request,
             job,

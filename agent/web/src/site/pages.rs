@@ -9,7 +9,7 @@ use crate::request::{Caller, PageRequest};
 use crate::response::{self, HttpResponse, status_of};
 use crate::routes::{Handler, Route};
 use crate::screen::{Screen, Source};
-use crate::snapshot::{self, events};
+use crate::snapshot::{self, OPTIONAL_WITHIN, events};
 use crate::traffic_samples::{History, SAMPLE_INTERVAL};
 use crate::view::{self, Frame};
 use ha_config::time_text::{self, TimeZone};
@@ -173,8 +173,11 @@ impl Pages {
         };
         let status = caller.client().status(StatusRequest {}).await?.into_inner();
         // The events are useful without the reports.
-        let reply = caller.client().failovers(FailoversRequest::default()).await;
-        let reports = reply.as_ref().ok().map(|r| &*r.get_ref().failovers);
+        let mut client = caller.client();
+        let call = client.failovers(FailoversRequest::default());
+        let reply = tokio::time::timeout(OPTIONAL_WITHIN, call).await;
+        let reply = reply.ok().and_then(Result::ok);
+        let reports = reply.as_ref().map(|r| &*r.get_ref().failovers);
         let has_quorum = status.cut_off.is_empty();
         let page = view::events(frame, &found, reports, form, has_quorum, now);
         Ok(response::page(StatusCode::OK, page))

@@ -13,7 +13,7 @@ pub(super) const OWNER_HISTORY: &str = "/events?grep=VIP+owner";
 /// `None` on a page that has not fetched them.
 pub(super) fn report(event: &EventRecord, reports: Option<&[Failover]>) -> Markup {
     // The kind of an owner change covers other events too.
-    if event.kind != "holder" || !event.text.contains(vip_moves::EPOCH) {
+    if event.kind != "holder" || !vip_moves::is_owner_change(&event.text) {
         return html! {};
     }
     let Some(reports) = reports else {
