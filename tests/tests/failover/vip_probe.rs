@@ -78,7 +78,10 @@ fn an_unreachable_owner_hands_over_and_the_last_candidate_reports_the_cause() {
     assert_ne!(third, first, "a node that has failed is not tried again");
 
     let port = cluster.plan.ports[3];
-    let rule = format!("ip daddr {} tcp dport {port} drop", cluster.plan.vip());
+    // Only new connections are blocked. A probe that loses both its request and its reset looks like
+    // a client that waits for a greeting, and the proxy rightly admits it.
+    let vip = cluster.plan.vip();
+    let rule = format!("ip daddr {vip} tcp dport {port} tcp flags syn drop");
     on(third, "nft add table inet wall");
     on(
         third,
