@@ -104,6 +104,11 @@ pub struct DirectProbe {
     pub targets: Vec<(IpAddr, Option<u16>)>,
 }
 
+impl DirectProbe {
+    /// How long each round of requests waits for an answer, in milliseconds.
+    pub const ROUNDS_MS: [u64; 5] = [20, 30, 100, 150, 250];
+}
+
 /// The server's MAC address if it accepts all targets and answers ARP for none.
 pub type DirectProbeResult = Result<Mac, DirectProbeError>;
 

@@ -3,6 +3,7 @@
 use super::kernel::{Kernel, Socket, mac_of};
 use super::packets::PORT;
 use super::{BACKEND, MS, machine_at, tamper};
+use crate::cluster::network::Network;
 use crate::cluster::scheduler::{self, between, happens, world_now};
 use crate::cluster::state::State;
 use crate::cluster::trace;
@@ -19,7 +20,6 @@ use std::time::Duration;
 const SLOW_INSTALLS: u64 = 100;
 /// Listings of sockets per thousand that take up to a second.
 const SLOW_LISTINGS: u64 = 20;
-const PROBE_TIMEOUT_MS: u64 = 500;
 
 #[derive(Clone)]
 pub struct KernelControl {
@@ -228,18 +228,31 @@ impl Forwarding for KernelControl {
 
     fn probe(&self, probe: DirectProbe) -> Boxed<DirectProbeResult> {
         let (me, to) = (self.me, machine_at(probe.address));
+        let timeout: u64 = DirectProbe::ROUNDS_MS.iter().sum();
         let takes = self.universe().with(|s| {
             s.counts.add("direct probes");
             let kernel = &s.direct.machines[to].kernel;
             let accepts = to == s.direct.receive_only() || kernel.accepts_from(me);
-            let takes = s.network.hop(me, to)? + s.network.hop(to, me)?;
-            Some(takes.as_millis() as u64).filter(|ms| accepts && *ms < PROBE_TIMEOUT_MS)
+            first_answer(&s.network, me, to).filter(|ms| accepts && *ms < timeout)
         });
         Box::pin(async move {
-            scheduler::world_ms(takes.unwrap_or(PROBE_TIMEOUT_MS)).await;
+            scheduler::world_ms(takes.unwrap_or(timeout)).await;
             let answer = takes.map(|_| mac_of(to));
             answer
                 .ok_or_else(|| DirectProbeError::of_server("it does not answer a forwarded packet"))
         })
     }
+}
+
+/// The milliseconds until a probe gets its first answer. It repeats its request in each round.
+fn first_answer(network: &Network, from: usize, to: usize) -> Option<u64> {
+    let round_trip = || Some(network.hop(from, to)? + network.hop(to, from)?);
+    let mut sent_at = 0;
+    for wait in DirectProbe::ROUNDS_MS {
+        if let Some(takes) = round_trip() {
+            return Some(sent_at + takes.as_millis() as u64);
+        }
+        sent_at += wait;
+    }
+    None
 }

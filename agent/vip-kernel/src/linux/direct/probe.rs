@@ -31,9 +31,7 @@ pub(super) use segment::Host;
 use segment::{Segment, receive_for};
 use wire::{Answer, Attempt};
 
-/// How long each round of requests waits. A probe that passes still takes the first two rounds, so
-/// that one lost frame cannot hide an ARP answer.
-const ROUNDS_MS: [u64; 5] = [20, 30, 100, 150, 250];
+/// A probe that passes still takes this many rounds, so that one lost frame cannot hide an ARP answer.
 const ROUNDS_MIN: usize = 2;
 
 /// Probes a server. Blocks for about 50 ms if it passes, and for less than a second otherwise.
@@ -94,7 +92,7 @@ fn run(plan: &VipPlan, probe: &DirectProbe) -> Result<Mac, ProbeProblem> {
 
 fn exchange(socket: &PacketSocket, targets: &mut [Target]) -> io::Result<()> {
     let is_answered = |targets: &[Target]| targets.iter().all(|t| t.answer.is_some());
-    for (round, wait) in ROUNDS_MS.into_iter().enumerate() {
+    for (round, wait) in DirectProbe::ROUNDS_MS.into_iter().enumerate() {
         let may_end = round >= ROUNDS_MIN;
         if may_end && is_answered(targets) {
             break;
