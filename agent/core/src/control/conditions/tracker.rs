@@ -306,10 +306,11 @@ impl Tracker {
     }
 
     fn beginnings(&self, now: Instant, facts: &Facts) -> impl Iterator<Item = TypedEvent> {
-        // A failed check has its own event. This announces a failure that outlasts maintenance.
-        let fails_checks = |server: &str| {
+        // A failed check has its own event. This announces a failure that outlasts maintenance, and
+        // a server that gets clients in the warm-up after it.
+        let is_down = |server: &str| {
             let health = server_named(facts, server).and_then(|id| facts.health.get(&id));
-            health.is_some_and(|h| !h.up && !h.warms)
+            health.is_some_and(|h| !h.up)
         };
         let is_new = move |(key, seen): &(&Key, &Seen)| {
             let severity = seen.condition.severity;
@@ -342,9 +343,7 @@ impl Tracker {
                     {
                         false
                     }
-                    ConditionKind::ServerDown => {
-                        severity > Severity::Notice && fails_checks(&key.1)
-                    }
+                    ConditionKind::ServerDown => severity > Severity::Notice && is_down(&key.1),
                     _ => true,
                 }
         };
