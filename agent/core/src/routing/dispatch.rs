@@ -80,6 +80,8 @@ pub struct Dispatch {
     /// ran out, or its UDP port is closed.
     set_aside: Option<ServerId>,
     diversion: retry::Diversion,
+    /// When the current connect asks the server's agent.
+    asks: AskAgent,
     binding_move: BindingMove,
     /// The server to which the client's binding led at the last choice.
     followed: Option<ServerId>,
@@ -147,6 +149,7 @@ impl Dispatch {
             balanced: false,
             set_aside: None,
             diversion: retry::Diversion::Untried,
+            asks: AskAgent::Never,
             binding_move: BindingMove::None,
             followed: None,
             noticed: Liveness::Suspect,
@@ -228,13 +231,16 @@ impl Dispatch {
                 source,
                 within,
                 ..
-            } => Step::Connect {
-                server,
-                address,
-                source,
-                within,
-                ask_agent: self.ask_agent(server, ctx.view),
-            },
+            } => {
+                self.asks = self.ask_agent(server, ctx.view);
+                Step::Connect {
+                    server,
+                    address,
+                    source,
+                    within,
+                    ask_agent: self.asks,
+                }
+            }
             Step::GiveUp(
                 CloseReason::ConnectFailed | CloseReason::QueueFull | CloseReason::QueueTimeout,
             ) => self.undo_diversion().unwrap_or(step),

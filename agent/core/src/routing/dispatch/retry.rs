@@ -43,8 +43,12 @@ impl Dispatch {
             // After a freeze, a new connect is seconds faster than the next retransmission of the SYN.
             let has_resumed =
                 !server.is_silent() && self.server(i).is_some_and(|chosen| chosen.is_silent());
+            // A connect that began without an alternative would wait out a stopped application.
+            let may_leave_now =
+                self.asks == AskAgent::Never && self.ask_agent(server.id, view) != AskAgent::Never;
             is_best
                 && !has_resumed
+                && !may_leave_now
                 && !self.has_fallen_silent(server, view)
                 && server.cut.is_none()
                 && !self.is_superseded(i, view)

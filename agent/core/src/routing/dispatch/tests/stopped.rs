@@ -117,6 +117,22 @@ fn the_agent_is_asked_only_if_the_session_could_be_redispatched() {
 }
 
 #[test]
+fn a_slow_connect_asks_the_agent_once_another_server_has_returned() {
+    let alone = sticky(|b| (b.servers[1].up, b.servers[2].up) = (false, false));
+    let mut script = connecting(alone);
+    assert!(script.dispatch.still_connects(&script.view));
+    script.view = sticky(|_| ());
+    assert!(!script.dispatch.still_connects(&script.view));
+    assert_eq!(
+        script.play(&[H::ServerChanged, SLOT]),
+        ["wait 1", "connect 1 10.0.0.1:5022"]
+    );
+    assert!(script.dispatch.still_connects(&script.view));
+    script.next(H::NotListening);
+    expect_move(script);
+}
+
+#[test]
 fn a_session_that_no_other_server_takes_keeps_its_retries() {
     let mut script = connecting(sticky(|_| ()));
     script.play(&[H::NotListening, SLOT, H::NotListening, SLOT]);
