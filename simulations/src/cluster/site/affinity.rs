@@ -29,6 +29,8 @@ pub(super) struct Affinity {
     last_stored: Option<Route>,
     /// The session with which a survivor gave each device its server.
     bound_by_survivor: BTreeMap<usize, Route>,
+    /// The same, if the device's next server came from an owner that could not reach that survivor.
+    unmerged: BTreeMap<usize, Route>,
 }
 
 /// The first session that led a device elsewhere. Its other backends show the move only later.
@@ -83,13 +85,17 @@ pub(super) fn on_session(site: &Site, route: Route) {
                 .insert((left.device, left.node), departure)
         });
         site.with(|m| m.affinity.unstored.remove(&route.device));
+        site.with(|m| m.affinity.unmerged.remove(&route.device));
     }
     if is_new {
         let owner = site.universe.running(route.owner);
         if owner.is_some_and(|running| running.is_survivor()) {
             site.with(|m| m.affinity.bound_by_survivor.insert(route.device, route));
         } else {
-            site.with(|m| m.affinity.bound_by_survivor.remove(&route.device));
+            let earlier = site.with(|m| m.affinity.bound_by_survivor.remove(&route.device));
+            if let Some(earlier) = earlier.filter(|r| !site.reaches(route.owner, r.owner)) {
+                site.with(|m| m.affinity.unmerged.insert(route.device, earlier));
+            }
             if judge::has_quorum(site) {
                 site.with(|m| m.affinity.last_stored = Some(route));
             } else {
@@ -124,10 +130,23 @@ fn excuse_for_move(site: &Site, to: Route) -> Option<Excuse> {
         Some(excuses::UNSTORED_MOVE)
     } else if was_lost_with_survivor(site, to.device) || is_unknown_to_survivor(site, to) {
         Some(excuses::SURVIVOR_RESTART)
+    } else if was_merged_late(site, to) {
+        Some(excuses::LATE_MERGE)
     } else {
         site.was_cut_off_owner(to.node)
             .then_some(excuses::OWNER_CUT_OFF)
     }
+}
+
+/// Whether the device returns to the choice of a survivor that has just been reconnected.
+fn was_merged_late(site: &Site, to: Route) -> bool {
+    let unmerged = site.with(|m| m.affinity.unmerged.get(&to.device).copied());
+    unmerged.is_some_and(|chosen| {
+        let returned_at = site.machine(chosen.owner, |m| m.recovered_at);
+        chosen.node == to.node
+            && site.reaches(to.owner, chosen.owner)
+            && site.is_recent(returned_at)
+    })
 }
 
 fn was_lost_with_survivor(site: &Site, device: usize) -> bool {

@@ -1,7 +1,7 @@
 //! Records the outage history with the product's observer, and compares it with the devices' view.
 
 use super::bounds::Cause;
-use super::machines::Trouble;
+use super::machines::{Machine, Trouble};
 use super::services::State;
 use super::{Site, TICK, excuses, now};
 use crate::cluster::machine::Running;
@@ -11,6 +11,7 @@ use crate::cluster::trace;
 use crate::cluster::universe::EPOCH_MS;
 use crate::cluster::world::node_now;
 use ha_core::base::time::Timestamp;
+use ha_core::base::units::millis;
 use ha_core::control::failover_report::ClockReading;
 use ha_core::control::outage_history::{Observer, SAMPLE_EVERY, Sample};
 use ha_core::state::outage_history::{Report, ServiceState, Timeline};
@@ -148,6 +149,25 @@ fn is_briefly_isolated(site: &Site, at: u64) -> bool {
     })
 }
 
+/// Whether the service failed because an application stopped behind a firewall and without its agent,
+/// and the first connect to it has not timed out by `at`.
+fn is_first_connect_pending(site: &Site, at: u64, failed_at: u64) -> bool {
+    let has_stopped_unseen = |machine: &Machine| {
+        let has_stopped = machine.troubles_since(failed_at).any(|e| {
+            e.trouble == Trouble::ApplicationStopped && e.began_at.abs_diff(failed_at) < PRECISION
+        });
+        let lacks_agent = machine.troubles_since(at).any(|e| {
+            matches!(e.trouble, Trouble::Restarting | Trouble::AgentCrashed)
+                && e.began_at <= failed_at
+        });
+        has_stopped && lacks_agent
+    };
+    let connect_timeout = millis(site.setup.config.backends[0].connect_timeout);
+    site.setup.has_firewall
+        && at < failed_at + connect_timeout
+        && site.with(|m| m.machines.iter().any(has_stopped_unseen))
+}
+
 /// Runs after the events, because a node may date an outage back.
 pub(super) fn check(site: &Site) {
     for (name, changes) in site.with(|m| m.services.changes.clone()) {
@@ -187,6 +207,8 @@ pub(super) fn check(site: &Site) {
                     || is_briefly_isolated(site, agreed_at)
                 {
                     Some(excuses::UNRECORDED_ISOLATION)
+                } else if is_first_connect_pending(site, at, changed_at) {
+                    Some(excuses::UNRECORDED_WAIT)
                 } else {
                     let is_brief = recorded.is_none() && has_brief_agent(site, at, changed_at);
                     is_brief.then_some(excuses::BRIEF_AGENT)

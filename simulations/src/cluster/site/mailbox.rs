@@ -103,7 +103,8 @@ pub(super) fn check_faults(site: &Site) {
             let is_planned = machine.has(Trouble::TakenOut) || machine.has(Trouble::Restarting);
             if is_planned || !machine.has_server_trouble() {
                 *fault = Fault::default();
-                if now() > machine.up_by {
+                // The warning about a node without its agent stays open, and covers its servers.
+                if now() > machine.up_by && !machine.has(Trouble::AgentCrashed) {
                     m.mailbox.recovered.insert(node);
                 }
                 return None;
