@@ -122,6 +122,8 @@ impl Watched {
         let history = self.client.finish();
         println!("{history}\n{report}");
         report.assert_single_owner();
+        // The logs are deleted before the caller judges the result.
+        self.cluster.print_logs();
         Seen {
             history,
             report,

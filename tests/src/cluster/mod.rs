@@ -50,6 +50,13 @@ impl Cluster {
         cluster
     }
 
+    /// Prints the end of each agent's log.
+    pub(crate) fn print_logs(&self) {
+        for agent in self.agents.values() {
+            eprintln!("--- {}, its last words:\n{}", agent.name, agent.tail());
+        }
+    }
+
     /// Without sample servers. Start the servers, then call [`Cluster::wait_for_all_serving`].
     pub fn start_without_servers(config: Config) -> Cluster {
         Cluster::form(Plan {
@@ -476,9 +483,7 @@ impl System for Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            for agent in self.agents.values() {
-                eprintln!("--- {}, its last words:\n{}", agent.name, agent.tail());
-            }
+            self.print_logs();
         }
     }
 }
