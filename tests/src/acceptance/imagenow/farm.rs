@@ -244,29 +244,30 @@ fn illness(looks: &mut Looks, site: &mut Site) {
     within(SOON, || all_up(&site.cluster, &[])).expect("all is well again");
     looks.look(
         "purge",
-        "a server with a connected client has no database",
+        "a server with connected clients has no database",
         || {
             within(SOON, || farm_has(site, 0))?;
-            // Each session is balanced before the next opens, so that each server gets one.
+            // Each session is balanced before the next opens, so that each server gets two.
+            // That is their limit, so it holds with any algorithm.
             let open = |count| -> Result<Held, String> {
                 let held = Held::open(site, FARM_PORT)?;
                 within(SOON, || farm_has(site, count)).map(|_| held)
             };
-            let mut kept = [open(1)?, open(2)?];
+            let mut kept = [open(1)?, open(2)?, open(3)?, open(4)?];
             site.servers[0].suffer(Fault::Does(ILL));
             within(NOTICED, || server_is(&site.cluster, "farm/server-1", "DOWN"))?;
             within(Duration::from_secs(1), || {
                 let ended = kept.iter_mut().map(Held::has_ended).filter(|e| *e).count();
-                let is_so = ended == 1;
+                let is_so = ended == 2;
                 is_so
                     .then_some(())
-                    .ok_or_else(|| format!("{ended} of two sessions have ended"))
+                    .ok_or_else(|| format!("{ended} of four sessions have ended"))
             })?;
             within(SOON, || match Held::open(site, FARM_PORT)?.ends(SOON)? {
                 "its backup" => Ok(()),
                 by => Err(format!("{by} answers")),
             })?;
-            Ok("its session is ended, the other goes on; its backup on another port takes its place".to_owned())
+            Ok("its sessions are ended, the others go on; its backup on another port takes its place".to_owned())
         },
     );
     site.servers[0].suffer(Fault::Does(HEALTHY));
