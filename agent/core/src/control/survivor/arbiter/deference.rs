@@ -49,7 +49,9 @@ impl Deference {
             return self.listens_until;
         }
         let overdue_at = rival.first_heard + timing.survivor_wait + timing.silence * 2;
-        overdue_at.min(rival.last_heard + timing.silence)
+        let rival_counts_until = overdue_at.min(rival.last_heard + timing.silence);
+        // A node that has just ceded or returned listens first, even if the rival is overdue.
+        rival_counts_until.max(self.listens_until)
     }
 
     fn current_rival(&self, now: Instant, timing: SegmentTiming) -> Option<Rival> {

@@ -320,6 +320,33 @@ fn a_candidate_cedes_only_at_the_start_of_its_wait() {
 }
 
 #[test]
+fn a_candidate_that_cedes_is_silent_although_the_last_owner_is_overdue() {
+    let mut arbiter = standby();
+    arbiter.preserve_waits(at_ms(10_000), true);
+    let own = beacon(2, Candidate);
+    let last_beacon = (11_000..30_000).step_by(25).filter(|ms| {
+        let now = at_ms(*ms);
+        arbiter.on_step(now);
+        arbiter.set_role(now, Candidate, 1);
+        if ms % 500 == 400 {
+            let last_owner = VipBeacon {
+                log: 2,
+                ..beacon(1, Candidate)
+            };
+            arbiter.on_beacon(now, &own, &last_owner, Some(now));
+            if *ms > 20_000 {
+                let reaction =
+                    arbiter.on_beacon(now, &own, &told(1, BeaconKind::Resuming, 0), None);
+                assert_eq!(reaction, Reaction::Tell(BeaconKind::CededTo(node(1))));
+            }
+        }
+        announces(&mut arbiter, now)
+    });
+    let last_beacon = last_beacon.max().unwrap();
+    assert!((19_000..20_400).contains(&last_beacon), "{last_beacon}");
+}
+
+#[test]
 fn the_last_owner_skips_its_wait_only_if_every_server_has_just_ceded() {
     for (cessions, expected) in [
         (&[(1, 20_000), (3, 20_000)][..], 20_025),
