@@ -15,7 +15,7 @@ use crate::model::check::{CheckKind, HealthReason};
 use crate::model::{Backend, Check, ClusterConfig, GroupMember, VirtualIp};
 use crate::state::ClusterState;
 use crate::state::command::{AdminTarget, Command};
-use crate::state::events::rating::rated;
+use crate::state::events::rating::{open_conditions, rated};
 use crate::state::events::typed::TypedEvent;
 use crate::testing::*;
 use Severity::{Critical, Notice, Warning};
@@ -308,6 +308,25 @@ fn planned_maintenance_is_a_notice_until_the_node_is_due_back() {
         site.run(60),
         ["8 node-down warning", "8 redundancy-lost warning"]
     );
+}
+
+#[test]
+fn a_server_that_gets_clients_in_its_warm_up_after_maintenance_is_announced() {
+    let mut site = Site::new();
+    std::sync::Arc::make_mut(&mut site.state.facts).active_version =
+        crate::base::version::CURRENT.max;
+    let server = site.state.facts.server_id("b", "s2").unwrap();
+    let mut restart = health_change(server, false, "restarted");
+    restart.warms = true;
+    site.admin(2, AdminState::Maintenance);
+    site.apply(Command::Health(vec![restart]));
+    site.admin(2, AdminState::Ready);
+    assert_eq!(site.run(30), [""; 0]);
+    let as_last_resort = |_: &Site| vec![serves_early("b/s2")];
+    assert_eq!(site.run_with(30, as_last_resort), ["8 server-down warning"]);
+    site.health(2, true, "L4OK");
+    assert_eq!(site.run(30), [""; 0]);
+    assert!(open_conditions(&site.state.facts).is_empty());
 }
 
 #[test]

@@ -307,7 +307,7 @@ impl Tracker {
 
     fn beginnings(&self, now: Instant, facts: &Facts) -> impl Iterator<Item = TypedEvent> {
         // A failed check has its own event. This announces a failure that outlasts maintenance, and
-        // a server that gets clients in the warm-up after it.
+        // a warming server that is the last resort, unless its alert is still open.
         let is_down = |server: &str| {
             let health = server_named(facts, server).and_then(|id| facts.health.get(&id));
             health.is_some_and(|h| !h.up)

@@ -33,7 +33,8 @@ pub enum ConditionKind {
     /// Direct mode cannot use a server that passes its checks. If that applies to every usable
     /// server, `backend-down` is reported too.
     DirectFailed,
-    /// A server is DOWN, or has failed for 10 s. Only DOWN sends an alert.
+    /// A server is DOWN, takes clients during its warm-up, or has failed for 10 s. A 10 s failure
+    /// alone sends no alert.
     ServerDown,
     /// A server accepts connections on a port, but leaves its clients' requests unanswered. It is
     /// critical if no server of a service answers on that port. The subject is `BACKEND/SERVER:PORT`.
