@@ -64,6 +64,17 @@ impl Topology {
         );
     }
 
+    /// Drops matching frames until the switch sees one that matches `trigger`. Works once per test.
+    pub fn drop_frames_until(&self, matching: &str, trigger: &str) {
+        // Every frame has the mark 0, so the set is a flag.
+        let rules = format!(
+            "add set bridge cuts triggered {{ type mark; flags dynamic; }}
+            add rule bridge cuts forward {trigger} add @triggered {{ meta mark }}
+            add rule bridge cuts forward {matching} meta mark != @triggered drop\n"
+        );
+        nft(&self.switch, &rules);
+    }
+
     /// With its link-local addresses, the switch is a host that answers through every cut.
     pub fn remove_switch_addresses(&self) {
         must(

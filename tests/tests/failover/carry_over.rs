@@ -5,6 +5,7 @@ mod idle;
 mod pauses;
 mod plain_stop;
 mod random_faults;
+mod restart;
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;

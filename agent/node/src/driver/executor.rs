@@ -46,7 +46,11 @@ impl<R: Runtime> ActionExecutor<'_, R> {
             Action::PauseReplication(term) => self.consensus.pause_replication(term),
             Action::SendRelease { release, to } => self.send_release(release, &to),
             Action::Hold { until, .. } => {
-                self.consensus.carry_over().former_owner.on_hold();
+                let carry_over = self.consensus.carry_over();
+                carry_over.former_owner.on_hold();
+                carry_over
+                    .next_owner
+                    .on_hold(self.env.clock.now(), self.consensus);
                 self.env.addresses.hold(until, self.look_first);
             }
             Action::Drop {

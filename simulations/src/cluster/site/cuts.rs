@@ -1,6 +1,5 @@
 //! Checks that the cluster cuts no job that would have arrived, and no session of a healthy server.
 
-use super::affinity::SEEN_WITHIN;
 use super::bounds::{Cause, MARGIN};
 use super::calendar::DRAIN_DEADLINE;
 use super::devices::Activity;
@@ -193,18 +192,7 @@ fn check_carried_job(site: &Site, former: usize, handover: Handover, what: Strin
     }
     let is_early =
         drained_for.is_some() && deciders(site, former).any(|node| wall_behind(node) < 0);
-    let has_just_started = |m: &Machine| {
-        let started_at = m.booted_at.max(m.agent_down_at.unwrap_or(0));
-        now() <= started_at + SEEN_WITHIN
-    };
-    let has_lost_list = site.universe.size() == 2
-        && proxy::owner(site).is_some_and(|owner| site.machine(owner, has_just_started));
-    let excuse = if has_lost_list {
-        Some(excuses::LOST_LIST)
-    } else {
-        is_early.then_some(excuses::EARLY_DEADLINE)
-    };
-    site.violate_unless(excuse, what);
+    site.violate_unless(is_early.then_some(excuses::EARLY_DEADLINE), what);
 }
 
 /// The machine is about to go off, which would excuse the loss of any job.

@@ -40,7 +40,6 @@ excuses! {
     COLD_SERVER 3 "exception: a device stays on a warming server",
     SPLIT_KEPT 1 "exception: a session outlasts its device's move by another backend",
     STRANDED_JOB 1 "exception: a job waits on a former owner without source ports",
-    LOST_LIST 1 "exception: an only voter that restarts resets the jobs of a former owner",
     CLOCK_AFTER_BOOT 1 "exception: a clock steps soon after a boot",
     OWNER_CUT_OFF 1 "exception: a cut-off only voter moves devices",
     SURVIVOR_RESTART 1 "exception: a survivor that restarts loses its sticky sessions",

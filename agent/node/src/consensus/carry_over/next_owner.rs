@@ -9,8 +9,8 @@ use ha_core::base::sync::lock;
 use ha_core::base::time::{Instant, Timestamp};
 use ha_core::base::version::CURRENT;
 use ha_core::control::carry_over::{
-    CARRIED_MAX, CarriedList, LIST_WAIT, Ledger, ListReply, PassedConnections, SINCE, SessionOrder,
-    list_interval,
+    CARRIED_MAX, CarriedList, LIST_WAIT, LIST_WAIT_AFTER_START, Ledger, ListReply,
+    PassedConnections, SINCE, SessionOrder, check_cluster, list_interval,
 };
 use ha_core::control::tickle::ClientConnection;
 use ha_core::model::Protocol;
@@ -19,6 +19,7 @@ use ha_core::routing::view::View;
 use ha_core::state::stick::{StickEntry, StickKey};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
@@ -37,6 +38,8 @@ pub struct NextOwner {
     ledger: Mutex<Ledger>,
     /// The servers of passed sessions that seem dead.
     dead: Mutex<BTreeSet<ServerId>>,
+    /// This run has held the VIPs, or has received a `Release`.
+    has_seen_move: AtomicBool,
     /// The lease thread takes this lock and the next, so nobody keeps them long.
     awaited: Mutex<Option<AwaitedList>>,
     installed: Mutex<Installed>,
@@ -106,11 +109,29 @@ impl NextOwner {
     /// Call before a `Release` is answered, and so before this node can gain the VIPs.
     pub(crate) fn on_release(&self, now: Instant, node: NodeId, term: u64) {
         let Some(host) = self.host.get() else { return };
+        // A release names the list to wait for, so `on_hold` need not guess.
+        self.has_seen_move.store(true, Relaxed);
         let until = now + LIST_WAIT;
         let mut awaited = lock(&self.awaited);
         *awaited = Some(AwaitedList { node, term, until });
         host.withhold_resets(Some(until));
         self.changed.notify_one();
+    }
+
+    /// Call before each hold of the VIPs. Only the first call acts: an only voter that restarts has
+    /// lost the lists, and can regain the VIPs before they arrive again.
+    pub(crate) fn on_hold<R: Runtime>(&self, now: Instant, consensus: &Consensus<R>) {
+        let Some(host) = self.host.get() else { return };
+        if self.has_seen_move.swap(true, Relaxed) {
+            return;
+        }
+        let facts = consensus.facts();
+        let is_other_server = |node: &NodeId| *node != consensus.me() && facts.is_server(*node);
+        let may_have_former_owner =
+            check_cluster(&facts).is_ok() && facts.members.keys().any(is_other_server);
+        if may_have_former_owner && consensus.history().has_sole_voter() {
+            host.withhold_resets(Some(now + LIST_WAIT_AFTER_START));
+        }
     }
 
     /// Handles [`Call::CarryOver`](crate::environment::Call::CarryOver).

@@ -38,7 +38,9 @@ impl ExpiringElements {
         vips: &BTreeSet<IpAddr>,
         until: Option<Duration>,
     ) {
-        let Some(socket) = socket.as_mut().filter(|_| until != self.written) else {
+        // Right after the start, a request can precede the VIPs. It then waits for them.
+        let is_due = until != self.written && !vips.is_empty();
+        let Some(socket) = socket.as_mut().filter(|_| is_due) else {
             return;
         };
         let left = until.map(|until| until.saturating_sub(boot_now()));
