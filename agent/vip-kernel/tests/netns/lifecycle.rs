@@ -198,10 +198,11 @@ fn rules(net: &Net) -> String {
 fn leftovers_are_removed_at_start_and_by_cleanup() {
     let Some(net) = Net::new() else { return };
     for by_cleanup in [true, false] {
-        let vipd = Vipd::start(&net, "a", "nftables", 240, &[V4, V6]);
+        let mut vipd = Vipd::start(&net, "a", "nftables", 240, &[V4, V6]);
         wait_for("held", ms(1000), || net.has_address("a", V6));
         vipd.signal(libc::SIGKILL);
-        sleep(50);
+        // The process keeps its lock until the kernel has closed its other sockets.
+        vipd.child.wait().expect("killed");
         assert!(net.has_address("a", V4) && net.has_address("a", V6), "left");
         assert!(net.sh("a", "nft list ruleset").contains("ha_fence"), "left");
         let settings = VipSettings::new(ip("10.77.0.1"));
