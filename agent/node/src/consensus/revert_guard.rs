@@ -169,7 +169,7 @@ impl<R: Runtime> HistoryGuard<R> {
         }) == Some(true)
     }
 
-    fn is_sole_voter(&self) -> bool {
+    pub(crate) fn is_sole_voter(&self) -> bool {
         self.metrics(votes_alone) == Some(true)
     }
 

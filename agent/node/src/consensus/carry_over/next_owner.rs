@@ -129,7 +129,7 @@ impl NextOwner {
         let is_other_server = |node: &NodeId| *node != consensus.me() && facts.is_server(*node);
         let may_have_former_owner =
             check_cluster(&facts).is_ok() && facts.members.keys().any(is_other_server);
-        if may_have_former_owner && consensus.history().has_sole_voter() {
+        if may_have_former_owner && consensus.history().is_sole_voter() {
             host.withhold_resets(Some(now + LIST_WAIT_AFTER_START));
         }
     }
