@@ -222,6 +222,8 @@ impl Arbiter {
         if role != self.role {
             (self.role, self.role_since, self.next_round) = (role, now, now);
             self.is_announcing = false;
+            // A link that was dead in the last idle round may have returned just now.
+            self.deference.on_return(now, self.timing);
             self.stale_replies.restart();
             self.restart_wait(now);
         }
@@ -309,10 +311,14 @@ impl Arbiter {
                 // The link may return at any time before the next round.
                 self.deference
                     .on_absence(round.sent + self.timing.round, self.timing);
+                if self.role == Standby {
+                    self.deference.on_idle_round_missed();
+                }
             }
             return;
         }
         let sent = round.sent;
+        self.deference.on_return(sent, self.timing);
         self.live_at = self.live_at.max(Some(sent));
         if !round.members_count {
             self.host_at = self.host_at.max(Some(sent));
@@ -368,6 +374,9 @@ impl Arbiter {
             self.survivor = (role == Survivor).then_some((other.node, now));
             self.faults
                 .on_owner_heard(now, on_segment.is_some(), self.timing);
+        }
+        if on_segment.is_some() {
+            self.deference.on_return(now, self.timing);
         }
         if role == Candidate && other.expects_to_claim {
             self.deference.on_candidate(now, self.timing);

@@ -9,6 +9,8 @@ use crate::control::survivor::{SegmentRole, SegmentTiming};
 #[derive(Debug, Default)]
 pub(super) struct Deference {
     listens_until: Instant,
+    /// A standby's round was unanswered, and nothing has shown since that its link works.
+    may_lack_link: bool,
     rival: Option<Rival>,
 }
 
@@ -24,6 +26,18 @@ impl Deference {
     pub(super) fn on_absence(&mut self, until: Instant, timing: SegmentTiming) {
         // The quarter allows for a late beacon.
         self.listens_until = self.listens_until.max(until + timing.round * 5 / 4);
+    }
+
+    /// The rounds of a standby are too rare to show when its link returns.
+    pub(super) const fn on_idle_round_missed(&mut self) {
+        self.may_lack_link = true;
+    }
+
+    /// Ends the absence that a missed idle round has begun, if there is one.
+    pub(super) fn on_return(&mut self, now: Instant, timing: SegmentTiming) {
+        if std::mem::take(&mut self.may_lack_link) {
+            self.on_absence(now, timing);
+        }
     }
 
     pub(super) fn on_candidate(&mut self, now: Instant, timing: SegmentTiming) {
