@@ -74,11 +74,14 @@ pub(super) fn on_session(site: &Site, route: Route) {
     // The backends of a profile share one stick table.
     let latest = site.with(|m| m.affinity.latest(route.device));
     let is_new = latest.is_none_or(|latest| latest.node != route.node);
+    let mut is_move_lost = false;
     if let Some(left) = latest.filter(|_| is_new) {
         let departure = Departure {
             backend: route.backend,
             excuse: excuse_for_move(site, route),
         };
+        let returns = site.with(|m| m.affinity.departure(route).is_some());
+        is_move_lost = returns && departure.excuse == Some(excuses::UNSTORED_MOVE);
         site.with(|m| {
             m.affinity
                 .departures
@@ -114,7 +117,7 @@ pub(super) fn on_session(site: &Site, route: Route) {
         site.with(|m| m.affinity.unstored.insert(route.device));
     }
     if site.setup.warmup(route.backend) > 0 {
-        check_warm_up(site, route, is_new);
+        check_warm_up(site, route, is_new, is_move_lost);
     }
 }
 
@@ -240,7 +243,8 @@ pub(super) fn check_splits(site: &Site) {
     }
 }
 
-fn check_warm_up(site: &Site, route: Route, is_new: bool) {
+/// `is_move_lost`: the device returns to an earlier server, because no log has its last move.
+fn check_warm_up(site: &Site, route: Route, is_new: bool, is_move_lost: bool) {
     let Some(restarted_at) = site.machine(route.node, |m| m.restarted_at) else {
         return;
     };
@@ -254,16 +258,21 @@ fn check_warm_up(site: &Site, route: Route, is_new: bool) {
         return;
     }
     let just_now = Some(now() - SEEN_WITHIN);
+    // The judge notices a new survivor only at its next tick.
+    let owner = site.universe.running(route.owner);
+    let is_survivor = owner.is_some_and(|running| running.is_survivor());
     let is_unheard = site.with(|m| {
-        let is_beside_survivor = route.owner != route.node && m.judge.survivor_at >= just_now;
+        let had_survivor = is_survivor || m.judge.survivor_at >= just_now;
+        let is_beside_survivor = route.owner != route.node && had_survivor;
         is_beside_survivor || m.machines[route.node].agent_down_at >= just_now
     });
     // Without a report, a reboot looks like a freeze, after which a server keeps its devices.
     if is_unheard && !is_new {
         return;
     }
+    let lost_move = (is_unheard && is_move_lost).then_some(excuses::UNSTORED_MOVE);
     site.violate_unless(
-        excuse_for_warm_up(site, route, since),
+        excuse_for_warm_up(site, route, since).or(lost_move),
         format!(
             "warm-up: device {} reached node-{} {age} ms after its restart",
             route.device, route.node

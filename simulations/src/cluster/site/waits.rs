@@ -19,7 +19,7 @@ pub(super) struct Waits {
     open: BTreeMap<Activity, Wait>,
     /// What applies to every device.
     common: Allowance,
-    /// The bound of each device's last poll that met more than one fault.
+    /// The bound of each device's last poll that met more than one fault, or froze with its server.
     polls: BTreeMap<usize, (u64, Cause)>,
     /// For a device and a server's node, until when a session through a dead former owner is open.
     orphaned_until: BTreeMap<(usize, usize), u64>,
@@ -224,7 +224,8 @@ pub(super) fn on_target(site: &Site, activity: Activity, target: Target) {
             until = deadline.max(now() + site.setup.bound(Cause::SilentServer));
         }
         wait.allowance.allow(cause, until);
-        if activity.habit == Habit::Polls && is_second_fault {
+        let is_delayed = is_second_fault || cause == Cause::SilentConnection;
+        if activity.habit == Habit::Polls && is_delayed {
             m.waits.polls.extend(
                 wait.allowance
                     .promised
@@ -280,9 +281,9 @@ fn cause_at(site: &Site, activity: Activity, target: Target) -> Option<Cause> {
                 let former = &m.machines[former];
                 !former.is_connected() && former.failed_at() < Some(ended_at + FORGETS_EVERY)
             });
-            if target.is_established
-                && (habit.is_job() || habit.is_light_job() || habit == Habit::Holds)
-            {
+            // With these habits, the device connects again, by its next poll or after a timeout.
+            let reconnects = matches!(habit, Habit::StaysConnected | Habit::GivesUp);
+            if target.is_established && !reconnects {
                 Some(Cause::SilentConnection)
             } else if has_session || has_orphan || is_still_listed {
                 Some(Cause::SilentServerInUse)
@@ -431,7 +432,7 @@ fn check_deadline(site: &Site, activity: Activity) {
         let wait = &m.waits.open[&activity];
         let mut promised = wait.allowance.promised.max(m.waits.common.promised);
         if activity.habit == Habit::StaysConnected {
-            // Its connection ends when its poll has moved it, which a second fault can delay.
+            // Its connection ends when its poll has moved it, which can be delayed.
             promised = promised.max(m.waits.polls.get(&activity.device).copied());
         }
         let promised = promised.filter(|(until, _)| *until > wait.since);
