@@ -395,10 +395,21 @@ async fn patch(site: &Site, node: usize) -> Option<()> {
     until(site, |_| site.with(|m| !m.machines[node].is_cold())).await?;
     order(site, node, AdminChange::default).await?;
     site.end(node, Trouble::TakenOut);
-    until(site, |facts| {
-        placement::on_node(facts, id).all(|server| facts.is_up(server.id))
-    })
-    .await?;
+    let is_up = |facts: &Facts| placement::on_node(facts, id).all(|server| facts.is_up(server.id));
+    loop {
+        let began_at = super::now();
+        if until(site, is_up).await.is_some() {
+            break;
+        }
+        // A second event can stop the application again before each warm-up ends.
+        let has_stopped_again = site.machine(node, |m| {
+            m.troubles_since(began_at)
+                .any(|e| e.trouble == Trouble::ApplicationStopped && e.began_at > began_at)
+        });
+        if !has_stopped_again {
+            return None;
+        }
+    }
     // The fault tolerance is back once the node has its vote.
     world_ms(super::SETTLES_IN).await;
     site.universe.with(|s| s.counts.add("machines patched"));

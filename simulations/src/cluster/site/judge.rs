@@ -31,6 +31,10 @@ pub(super) struct Judge {
 }
 
 impl Judge {
+    pub fn is_voter(&self, node: usize) -> bool {
+        self.voters.iter().any(|set| set.contains(&node))
+    }
+
     fn has_majority(&self, counts: impl Fn(usize) -> bool) -> bool {
         let mut sets = self.voters.iter();
         sets.all(|set| 2 * set.iter().filter(|node| counts(**node)).count() > set.len())

@@ -386,6 +386,10 @@ impl Accepted {
         let interruption = async {
             while dispatch.still_connects(&self.view()) {
                 world_ms(TICK).await;
+                if self.entry.host.gate.is_finishing() {
+                    // The judge forgets each target during a move, which this connect outlasts.
+                    waits::on_target(&self.site, self.activity, target);
+                }
                 if self.is_reported_closed(node, ask) {
                     return StepResult::NotListening;
                 }
