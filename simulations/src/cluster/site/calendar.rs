@@ -396,18 +396,18 @@ async fn patch(site: &Site, node: usize) -> Option<()> {
     order(site, node, AdminChange::default).await?;
     site.end(node, Trouble::TakenOut);
     let is_up = |facts: &Facts| placement::on_node(facts, id).all(|server| facts.is_up(server.id));
+    // A second event can stop the application before a warm-up ends, which begins the wait again.
     loop {
-        let began_at = super::now();
-        if until(site, is_up).await.is_some() {
+        let waits_from = super::now();
+        let has_stopped_again = || {
+            site.machine(node, |m| {
+                m.troubles_since(waits_from)
+                    .any(|e| e.trouble == Trouble::ApplicationStopped && e.began_at > waits_from)
+            })
+        };
+        until(site, |facts| is_up(facts) || has_stopped_again()).await?;
+        if !has_stopped_again() {
             break;
-        }
-        // A second event can stop the application again before each warm-up ends.
-        let has_stopped_again = site.machine(node, |m| {
-            m.troubles_since(began_at)
-                .any(|e| e.trouble == Trouble::ApplicationStopped && e.began_at > began_at)
-        });
-        if !has_stopped_again {
-            return None;
         }
     }
     // The fault tolerance is back once the node has its vote.

@@ -31,10 +31,6 @@ pub(super) struct Judge {
 }
 
 impl Judge {
-    pub fn is_voter(&self, node: usize) -> bool {
-        self.voters.iter().any(|set| set.contains(&node))
-    }
-
     fn has_majority(&self, counts: impl Fn(usize) -> bool) -> bool {
         let mut sets = self.voters.iter();
         sets.all(|set| 2 * set.iter().filter(|node| counts(**node)).count() > set.len())
@@ -209,7 +205,8 @@ fn count_downtime(site: &Site, has_quorum: bool) {
     }
 }
 
-pub(super) fn has_quorum(site: &Site) -> bool {
+/// Without a leader, the last known voters stay.
+pub(super) fn read_voters(site: &Site) {
     if let Some((_, leader)) = site.universe.leader() {
         let numbers = |set: &BTreeSet<_>| {
             site.nodes()
@@ -225,6 +222,10 @@ pub(super) fn has_quorum(site: &Site) -> bool {
             .collect();
         site.with(|m| m.judge.voters = voters);
     }
+}
+
+pub(super) fn has_quorum(site: &Site) -> bool {
+    read_voters(site);
     // After a failed write, a former owner finishes its jobs before it restarts and votes again.
     let awaits_restart = |node: &usize| {
         site.universe.running(*node).is_some_and(|running| {

@@ -240,6 +240,8 @@ impl Site {
 
     pub(super) fn begin(&self, node: usize, trouble: Trouble) {
         trace::note(&format!("FAULT of node-{node}: {trouble:?}"));
+        // The fault may end a leader that has changed the voters since the last tick.
+        super::judge::read_voters(self);
         let owner = proxy::owner(self);
         let was_heard = self.machine(node, Machine::is_heard);
         let ends_survivor = matches!(trouble, Trouble::Off | Trouble::AgentCrashed)

@@ -387,7 +387,7 @@ impl Accepted {
             while dispatch.still_connects(&self.view()) {
                 world_ms(TICK).await;
                 if self.entry.host.gate.is_finishing() {
-                    // The judge forgets each target during a move, which this connect outlasts.
+                    // The judge forgets each target while the VIP has no owner.
                     waits::on_target(&self.site, self.activity, target);
                 }
                 if self.is_reported_closed(node, ask) {

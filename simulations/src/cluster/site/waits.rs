@@ -90,6 +90,11 @@ impl Waits {
 
     pub fn on_served(&mut self, activity: Activity) {
         self.open.remove(&activity);
+        if activity.habit == Habit::Polls
+            && let Some((until, Cause::SilentConnection)) = self.polls.get_mut(&activity.device)
+        {
+            *until = now().min(*until);
+        }
     }
 
     pub fn excuse(&mut self, activity: Activity, excuse: Excuse, until: u64) {
@@ -174,9 +179,7 @@ pub(super) fn on_agent_lost(site: &Site, node: usize, owner: Option<usize>) {
             .max(m.machines[node].ended_as_survivor_at);
         seen_at >= Some(now() - TICK)
     });
-    // A learner can become the only voter and die before the judge has read the new voters.
-    let keeps_quorum = judge::has_quorum(site) && site.with(|m| m.judge.is_voter(node));
-    if owner.is_some() && keeps_quorum && !was_survivor {
+    if owner.is_some() && judge::has_quorum(site) && !was_survivor {
         allow_all(site, Cause::Failover);
     } else {
         allow_all(site, Cause::Takeover);
