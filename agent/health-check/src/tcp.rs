@@ -12,14 +12,18 @@ use tokio::net::{TcpSocket, TcpStream};
 
 pub(crate) async fn probe(asked: &Probe, close: CheckClose) -> CheckResult {
     with_timeout(asked, &ProbeProgress::default(), async {
-        let stream = connect_with(asked, |socket| {
+        let connected = connect_with(asked, |socket| {
             if close == CheckClose::Rst {
                 sockets::delay_handshake(socket);
             }
-        })
-        .await?;
-        if close == CheckClose::Rst {
-            reset_on_close(&stream);
+        });
+        match connected.await? {
+            Ok(stream) if close == CheckClose::Rst => reset_on_close(&stream),
+            Ok(_) => {}
+            // The server has accepted the connection, or the error would be a refusal. Only the
+            // scheduler decides whether the check sees such a reset before it closes.
+            Err(error) if error.kind() == io::ErrorKind::ConnectionReset => {}
+            Err(error) => return Err(connect_failure(asked, &error)),
         }
         Ok(CheckResult::connected())
     })
@@ -28,31 +32,42 @@ pub(crate) async fn probe(asked: &Probe, close: CheckClose) -> CheckResult {
 
 /// Connects to the server, and sends a PROXY header if one is configured.
 pub(crate) async fn connect(asked: &Probe) -> Result<TcpStream, CheckResult> {
-    connect_with(asked, |_| {}).await
+    let connected = connect_with(asked, |_| {}).await?;
+    connected.map_err(|error| connect_failure(asked, &error))
 }
 
+/// The outer error says that this node has no socket, and the inner one that the connect failed.
 async fn connect_with(
     asked: &Probe,
     prepare: impl Fn(&TcpSocket),
-) -> Result<TcpStream, CheckResult> {
+) -> Result<io::Result<TcpStream>, CheckResult> {
     let to = asked.to();
-    let failed = |e: io::Error| match e.kind() {
-        io::ErrorKind::TimedOut => CheckResult::timed_out(),
-        io::ErrorKind::ConnectionRefused => CheckResult::refused(),
-        _ if sockets::lacks_port_towards(to, &e) => CheckResult::of(CheckStatus::NoSocket)
-            .with_text("the checking node has no source port left"),
-        _ => failure(CheckStatus::L4Con, &e),
-    };
     let open = move || source_ports::tcp_socket(to).inspect(&prepare);
     let connected = source_ports::connect_with(to, open)
         .await
         .map_err(|e| failure(CheckStatus::SockErr, &e))?;
-    let mut stream = connected.map_err(failed)?;
-    let greeting = asked.greeting(stream.local_addr().map_err(failed)?);
-    if !greeting.is_empty() {
-        stream.write_all(&greeting).await.map_err(failed)?;
-    }
+    Ok(match connected {
+        Ok(stream) => greet(asked, stream).await,
+        Err(error) => Err(error),
+    })
+}
+
+async fn greet(asked: &Probe, mut stream: TcpStream) -> io::Result<TcpStream> {
+    let greeting = asked.greeting(stream.local_addr()?);
+    stream.write_all(&greeting).await?;
     Ok(stream)
+}
+
+fn connect_failure(asked: &Probe, error: &io::Error) -> CheckResult {
+    match error.kind() {
+        io::ErrorKind::TimedOut => CheckResult::timed_out(),
+        io::ErrorKind::ConnectionRefused => CheckResult::refused(),
+        _ if sockets::lacks_port_towards(asked.to(), error) => {
+            CheckResult::of(CheckStatus::NoSocket)
+                .with_text("the checking node has no source port left")
+        }
+        _ => failure(CheckStatus::L4Con, error),
+    }
 }
 
 /// Makes the close send a reset, so that the server frees the connection at once.

@@ -77,6 +77,24 @@ const IMAGE_NOW: &str = "000000011SERVER_PING000000008END_MARK000000013CLOSE_SES
 const HELLO: &str = "\u{16}\u{3}\u{3}\0\u{7a}\u{2}\0\0\u{76}";
 const SHORT: Duration = Duration::from_millis(400);
 
+/// The runtime has one thread, so the server's reset arrives before the check sees its connection.
+#[tokio::test]
+async fn a_tcp_check_passes_however_soon_the_server_resets() {
+    let listener = std::net::TcpListener::bind((LOCALHOST, 0)).unwrap();
+    let port = listener.local_addr().unwrap().port();
+    let tcp = CheckKind::Tcp {
+        port: None,
+        close: CheckClose::Fin,
+    };
+    let reset = async {
+        let (stream, _) = listener.accept().unwrap();
+        let socket = socket2::SockRef::from(&stream);
+        socket.set_linger(Some(Duration::ZERO)).unwrap();
+    };
+    let (result, ()) = tokio::join!(biased; found(&tcp, port, WITHIN), reset);
+    assert_eq!(result.status, CheckStatus::L4Ok, "{result}");
+}
+
 #[tokio::test]
 async fn each_kind_detects_healthy_faulty_slow_and_silent_servers() {
     use Behaviour::{Answers, HangsUp, Says, Silent, Slowly};
