@@ -82,7 +82,7 @@ pub(crate) async fn set_state(
     let takes_out = order.state != AdminState::Ready;
     let is_guarded = to == Destination::RaftLog && takes_out && !r.force;
     if is_guarded {
-        guard_last_server(cx, &target).await?;
+        guard_maintenance(cx, &target, &order.lock).await?;
     }
     if is_guarded && can_confirm && !r.yes {
         // A working server remains, so one failed check of another must not stop a script.
@@ -114,7 +114,20 @@ pub(crate) async fn set_state(
     Ok(reply)
 }
 
-/// Refuses to take out the last server that works.
+/// Refuses to take out the last server that works. Like `apply`, it names the lock or a node that is
+/// out first, because `--force` would overrule those too.
+async fn guard_maintenance(
+    cx: &Context,
+    target: &AdminTarget,
+    lock: &str,
+) -> Result<(), RequestError> {
+    guard_last_server(cx, target).await.map_err(|last_server| {
+        let facts = cx.consensus.facts();
+        let turn = facts.check_turn(target, lock, cx.env.clock.wall());
+        turn.err().as_ref().map_or(last_server, rejection_error)
+    })
+}
+
 async fn guard_last_server(cx: &Context, target: &AdminTarget) -> Result<(), RequestError> {
     let facts = cx.consensus.facts();
     let known = guard::with_failures(&facts, &cx.overlay().await);
@@ -325,7 +338,7 @@ pub(crate) async fn adjust(
             let node = cx.find_member(&r.target)?;
             let earlier = cx.earlier_result(cx.env.clock.wall(), r.asked.as_ref());
             if r.interrupts && !r.force && earlier.is_none() {
-                guard_last_server(cx, &AdminTarget::Node(node.id)).await?;
+                guard_maintenance(cx, &AdminTarget::Node(node.id), &r.lock).await?;
             }
             adjust_other(cx, &r, manual_run_command(&r, node.id)?).await
         }

@@ -220,3 +220,53 @@ async fn one_failed_check_stops_no_drain_that_leaves_a_working_server() {
     let result = cluster.admin(1).set_state(unconfirmed_drain()).await;
     result.unwrap();
 }
+
+/// The refusals of a drain and of a restart of node-3.
+async fn refusals_of_node_3(cluster: &TestCluster) -> [String; 2] {
+    let drain = pb::SetStateRequest {
+        target: "node-3".to_owned(),
+        ..unconfirmed_drain()
+    };
+    let restart = pb::AdjustRequest {
+        target: "node-3".to_owned(),
+        what: Some(pb::adjust_request::What::RunAction("restart".into())),
+        interrupts: true,
+        ..Default::default()
+    };
+    let refusals = [
+        cluster.admin(1).set_state(drain).await.unwrap_err(),
+        cluster.admin(1).adjust(restart).await.unwrap_err(),
+    ];
+    refusals.map(|refusal| refusal.message().to_owned())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failing_server_does_not_hide_a_node_that_is_out() {
+    let cluster = start_three_servers().await;
+    assert!(set_state(&cluster, "node-1", "drain").await);
+    cluster.set_failing(NODE_2.into(), true);
+    let is_failing = |s: &pb::StatusReply| s.servers[1].usability == "failing";
+    cluster.wait_for_status(1, is_failing).await;
+    for refusal in refusals_of_node_3(&cluster).await {
+        assert!(refusal.contains("node-1"), "{refusal}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failing_server_does_not_hide_the_maintenance_lock() {
+    let cluster = start_three_servers().await;
+    assert!(set_state(&cluster, "app/a", "drain").await);
+    let lock = pb::LockRequest {
+        owner: "patch-tool".to_owned(),
+        purpose: "monthly updates".to_owned(),
+        ttl_ms: 600_000,
+        ..Default::default()
+    };
+    cluster.admin(1).lock(lock).await.unwrap();
+    cluster.set_failing(NODE_2.into(), true);
+    let is_failing = |s: &pb::StatusReply| s.servers[1].usability == "failing";
+    cluster.wait_for_status(1, is_failing).await;
+    for refusal in refusals_of_node_3(&cluster).await {
+        assert!(refusal.contains("monthly updates"), "{refusal}");
+    }
+}

@@ -113,6 +113,23 @@ impl Facts {
         without.check_still_served(self.backends_served())
     }
 
+    /// Checks that no other maintenance stands in the way of `target`.
+    ///
+    /// # Errors
+    /// The maintenance lock has another owner than `lock`, or another node is out.
+    pub fn check_turn(
+        &self,
+        target: &AdminTarget,
+        lock: &str,
+        at: Timestamp,
+    ) -> Result<(), Rejection> {
+        self.check_lock(lock, at)?;
+        match target {
+            AdminTarget::Node(node) => self.check_other_nodes_ready(Some(*node)),
+            AdminTarget::Servers(_) => Ok(()),
+        }
+    }
+
     /// Whether a user has put the server or its node into maintenance.
     pub fn in_maintenance(&self, server: ServerId) -> bool {
         let node = placement::of(self, server).and_then(|p| p.node_id());
@@ -145,11 +162,7 @@ impl Facts {
     ) -> Result<(), Rejection> {
         self.servers_of(target)?;
         if order.state != AdminState::Ready && !force {
-            self.check_lock(&order.lock, at)?;
-            // Only one node may be out at a time.
-            if let AdminTarget::Node(node) = target {
-                self.check_other_nodes_ready(Some(*node))?;
-            }
+            self.check_turn(target, &order.lock, at)?;
         }
         let served_before = self.backends_served();
         let record = AdminRecord {
