@@ -6,6 +6,7 @@ use crate::shortage::failure;
 use ha_core::model::check::{CheckClose, CheckResult, CheckStatus, Probe};
 use ha_os::source_ports;
 use std::io;
+use std::io::ErrorKind::{BrokenPipe, ConnectionReset};
 use std::time::Duration;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpSocket, TcpStream};
@@ -20,9 +21,9 @@ pub(crate) async fn probe(asked: &Probe, close: CheckClose) -> CheckResult {
         match connected.await? {
             Ok(stream) if close == CheckClose::Rst => reset_on_close(&stream),
             Ok(_) => {}
-            // The server has accepted the connection, or the error would be a refusal. Only the
-            // scheduler decides whether the check sees such a reset before it closes.
-            Err(error) if error.kind() == io::ErrorKind::ConnectionReset => {}
+            // A reset proves that the handshake has completed, and whether it arrives before the
+            // check closes is a race. Linux reports a reset after a FIN as a broken pipe.
+            Err(error) if matches!(error.kind(), ConnectionReset | BrokenPipe) => {}
             Err(error) => return Err(connect_failure(asked, &error)),
         }
         Ok(CheckResult::connected())

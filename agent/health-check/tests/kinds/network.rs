@@ -86,13 +86,18 @@ async fn a_tcp_check_passes_however_soon_the_server_resets() {
         port: None,
         close: CheckClose::Fin,
     };
-    let reset = async {
-        let (stream, _) = listener.accept().unwrap();
-        let socket = socket2::SockRef::from(&stream);
-        socket.set_linger(Some(Duration::ZERO)).unwrap();
-    };
-    let (result, ()) = tokio::join!(biased; found(&tcp, port, WITHIN), reset);
-    assert_eq!(result.status, CheckStatus::L4Ok, "{result}");
+    for sends_fin in [false, true] {
+        let reset = async {
+            let (stream, _) = listener.accept().unwrap();
+            if sends_fin {
+                stream.shutdown(std::net::Shutdown::Write).unwrap();
+            }
+            let socket = socket2::SockRef::from(&stream);
+            socket.set_linger(Some(Duration::ZERO)).unwrap();
+        };
+        let (result, ()) = tokio::join!(biased; found(&tcp, port, WITHIN), reset);
+        assert_eq!(result.status, CheckStatus::L4Ok, "{result}");
+    }
 }
 
 #[tokio::test]
