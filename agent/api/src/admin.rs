@@ -82,7 +82,7 @@ pub(crate) async fn set_state(
     let takes_out = order.state != AdminState::Ready;
     let is_guarded = to == Destination::RaftLog && takes_out && !r.force;
     if is_guarded {
-        guard_maintenance(cx, &target, &order.lock).await?;
+        guard_last_server(cx, &target, Some(&order.lock)).await?;
     }
     if is_guarded && can_confirm && !r.yes {
         // A working server remains, so one failed check of another must not stop a script.
@@ -114,27 +114,24 @@ pub(crate) async fn set_state(
     Ok(reply)
 }
 
-/// Refuses to take out the last server that works. Like `apply`, it names the lock or a node that is
-/// out first, because `--force` would overrule those too.
-async fn guard_maintenance(
+/// Refuses to take out the last server that works. A request that must also wait for its turn has a
+/// `lock`, which may be empty. The refusal then names both causes, because `--force` overrules both.
+async fn guard_last_server(
     cx: &Context,
     target: &AdminTarget,
-    lock: &str,
+    lock: Option<&str>,
 ) -> Result<(), RequestError> {
-    guard_last_server(cx, target).await.map_err(|last_server| {
-        let facts = cx.consensus.facts();
-        let turn = facts.check_turn(target, lock, cx.env.clock.wall());
-        turn.err().as_ref().map_or(last_server, rejection_error)
-    })
-}
-
-async fn guard_last_server(cx: &Context, target: &AdminTarget) -> Result<(), RequestError> {
     let facts = cx.consensus.facts();
     let known = guard::with_failures(&facts, &cx.overlay().await);
-    match guard::refusal(&facts, known.as_ref(), target) {
-        None => Ok(()),
-        Some(refusal) => Err(rejection_error(&refusal)),
-    }
+    let Some(refusal) = guard::refusal(&facts, known.as_ref(), target) else {
+        return Ok(());
+    };
+    let turn = lock.map(|lock| facts.check_turn(target, lock, cx.env.clock.wall()));
+    let Some(Err(other)) = turn else {
+        return Err(rejection_error(&refusal));
+    };
+    let text = format!("a backend would have no usable server left; {other}");
+    Err(RequestError::needs_force(text))
 }
 
 /// The drain of a machine must not end the maintenance of some of its servers.
@@ -338,7 +335,7 @@ pub(crate) async fn adjust(
             let node = cx.find_member(&r.target)?;
             let earlier = cx.earlier_result(cx.env.clock.wall(), r.asked.as_ref());
             if r.interrupts && !r.force && earlier.is_none() {
-                guard_maintenance(cx, &AdminTarget::Node(node.id), &r.lock).await?;
+                guard_last_server(cx, &AdminTarget::Node(node.id), Some(&r.lock)).await?;
             }
             adjust_other(cx, &r, manual_run_command(&r, node.id)?).await
         }
@@ -387,7 +384,7 @@ async fn adjust_servers(
         Some(What::Override(o)) => {
             reason_fits(&o.reason)?;
             if to == Destination::RaftLog && !o.up && !r.force {
-                guard_last_server(cx, &AdminTarget::Servers(servers.clone())).await?;
+                guard_last_server(cx, &AdminTarget::Servers(servers.clone()), None).await?;
             }
             let until = Duration::from_millis(o.ends_after_ms);
             let order = HealthOverride {

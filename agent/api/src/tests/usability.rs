@@ -249,6 +249,7 @@ async fn a_failing_server_does_not_hide_a_node_that_is_out() {
     cluster.wait_for_status(1, is_failing).await;
     for refusal in refusals_of_node_3(&cluster).await {
         assert!(refusal.contains("node-1"), "{refusal}");
+        assert!(refusal.contains("no usable server"), "{refusal}");
     }
 }
 

@@ -113,7 +113,8 @@ impl Facts {
         without.check_still_served(self.backends_served())
     }
 
-    /// Checks that no other maintenance stands in the way of `target`.
+    /// Checks that no other maintenance stands in the way of `target`. Only one node may be out at a
+    /// time.
     ///
     /// # Errors
     /// The maintenance lock has another owner than `lock`, or another node is out.
