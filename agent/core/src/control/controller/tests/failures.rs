@@ -154,6 +154,25 @@ fn a_probe_ends_a_failure_that_only_clients_have_seen() {
 }
 
 #[test]
+fn connects_that_time_out_neither_delay_nor_multiply_the_probes() {
+    let mut site = Site::new(Source::Auto);
+    let began = site.now();
+    site.run(5000);
+    let mut probes = Vec::new();
+    for _ in 0..5 {
+        site.0.feed(Event::ClientConnect(Connect {
+            server: SERVERS[0],
+            port: CHECKED,
+            began,
+            has_worked: false,
+        }));
+        probes.push(site.run(400));
+    }
+    assert_eq!(probes[0], 1, "the port may have opened since the last SYN");
+    assert_eq!(probes.iter().sum::<usize>(), 2, "one each second");
+}
+
+#[test]
 fn an_unused_port_a_range_and_a_client_address_prove_nothing() {
     for (source, port, has_worked) in [
         (Source::Auto, RAW, false),

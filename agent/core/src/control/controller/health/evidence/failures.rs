@@ -17,7 +17,7 @@ use crate::state::placement::{self, Placement};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A failed port without a newer result is probed after this time, which is also the timeout.
+/// A failed port is probed this long after the last attempt began. This is also the timeout.
 pub(super) const PROBE_AFTER: Duration = Duration::from_secs(1);
 /// A new owner has started its first checks and has the first reports within this time.
 const FIRST_RESULTS_WITHIN: Duration = Duration::from_secs(1);
@@ -160,13 +160,16 @@ impl Evidence {
             since = since.min(self.previous_owner_until.max(self.serving.configured_at));
         }
         let failures = &mut self.server(place.id).failures;
+        let mut next_probe = Instant::ZERO;
         if let Some(known) = failures.get(&part) {
             since = since.min(known.since);
+            next_probe = known.probe_at;
         }
         let probe_at = match part {
             // A check that has timed out may be old enough to be critical already.
             Part::Check => now,
-            Part::NodeCheck | Part::Port(_) => now + PROBE_AFTER,
+            // A connect that has timed out does not show that the port is still closed.
+            Part::NodeCheck | Part::Port(_) => next_probe.max(at + PROBE_AFTER),
         };
         failures.insert(part, Failure { since, probe_at });
     }
