@@ -168,6 +168,26 @@ fn is_first_connect_pending(site: &Site, at: u64, failed_at: u64) -> bool {
         && site.with(|m| m.machines.iter().any(has_stopped_unseen))
 }
 
+/// Whether the VIP has returned behind a firewall, and the first connect since then has not timed out
+/// by `at`. An agent that started after its application had stopped knows of no closed port.
+fn is_connect_after_return_pending(site: &Site, at: u64, failed_at: u64) -> bool {
+    let connect_timeout = millis(site.setup.config.backends[0].connect_timeout);
+    let claimed_at = site.with(|m| m.waits.claimed_at(at));
+    let has_returned = failed_at < claimed_at && at < claimed_at + connect_timeout;
+    let has_missed_stop = |machine: &Machine| {
+        let mut stops = machine
+            .troubles_since(at)
+            .filter(|e| e.trouble == Trouble::ApplicationStopped);
+        stops.any(|stop| {
+            machine.troubles_since(stop.began_at).any(|e| {
+                matches!(e.trouble, Trouble::Off | Trouble::AgentCrashed)
+                    && e.began_at + e.length() <= at
+            })
+        })
+    };
+    site.setup.has_firewall && has_returned && site.with(|m| m.machines.iter().any(has_missed_stop))
+}
+
 /// Runs after the events, because a node may date an outage back.
 pub(super) fn check(site: &Site) {
     for (name, changes) in site.with(|m| m.services.changes.clone()) {
@@ -207,7 +227,9 @@ pub(super) fn check(site: &Site) {
                     || is_briefly_isolated(site, agreed_at)
                 {
                     Some(excuses::UNRECORDED_ISOLATION)
-                } else if is_first_connect_pending(site, at, changed_at) {
+                } else if is_first_connect_pending(site, at, changed_at)
+                    || is_connect_after_return_pending(site, at, changed_at)
+                {
                     Some(excuses::UNRECORDED_WAIT)
                 } else {
                     let is_brief = recorded.is_none() && has_brief_agent(site, at, changed_at);

@@ -31,7 +31,7 @@ pub(super) struct Judge {
 }
 
 impl Judge {
-    fn has_majority(&self, counts: impl Fn(usize) -> bool) -> bool {
+    pub fn has_majority(&self, counts: impl Fn(usize) -> bool) -> bool {
         let mut sets = self.voters.iter();
         sets.all(|set| 2 * set.iter().filter(|node| counts(**node)).count() > set.len())
     }

@@ -56,7 +56,8 @@ pub(super) fn on_status(site: &Site, node: usize, conditions: &[Condition]) {
         error.filter(|_| *wrong > tolerated)
     });
     if let Some(error) = lasting_error {
-        let excuse = excuse_for_new_owner(site, SHOWN_AFTER + WRONG_STATUSES_MAX * 1000);
+        let due_after = SHOWN_AFTER + WRONG_STATUSES_MAX * 1000;
+        let excuse = proxy::owner(site).and(excuse_for_new_owner(site, due_after));
         site.violate_unless(excuse, format!("truth: the status of node-{node} {error}"));
     }
 }
@@ -72,8 +73,11 @@ pub(super) fn check_alerts(site: &Site) {
             *time > ALERTED_AFTER && time.is_multiple_of(1000)
         });
         if is_due && !has_alert(site) {
+            let excuse = excuse_for_new_owner(site, ALERTED_AFTER)
+                .or(excuse_for_lost_owner(site, node))
+                .or(excuse_for_full_disk(site));
             site.violate_unless(
-                excuse_for_new_owner(site, ALERTED_AFTER).or(excuse_for_lost_owner(site, node)),
+                excuse,
                 format!(
                     "truth: a service fails, but neither node-{node} nor another node has alerted"
                 ),
@@ -82,10 +86,16 @@ pub(super) fn check_alerts(site: &Site) {
     }
 }
 
+/// Applies while the new owner has the VIP, and after its agent has crashed.
 fn excuse_for_new_owner(site: &Site, due_after: u64) -> Option<Excuse> {
-    proxy::owner(site)?;
-    let is_new = now() <= site.with(|m| m.waits.claimed_at()) + due_after;
-    is_new.then_some(excuses::LATE_REPORT)
+    let (owner, _) = site.with(|m| m.waits.last_owner())?;
+    let claimed_at = site.with(|m| m.waits.claimed_at(now()));
+    let has_crashed = site.machine(owner, |m| {
+        let mut troubles = m.troubles_since(claimed_at);
+        troubles.any(|e| e.trouble == Trouble::AgentCrashed)
+    });
+    let is_new = now() <= claimed_at + due_after;
+    (is_new && (proxy::owner(site).is_some() || has_crashed)).then_some(excuses::LATE_REPORT)
 }
 
 /// Only the VIP owner sees connects fail. If it fails before its alert is due, `node` can time the
@@ -96,6 +106,16 @@ fn excuse_for_lost_owner(site: &Site, node: usize) -> Option<Excuse> {
     let lost_for = now() - lost_at;
     let was_young = site.with(|m| m.truth.witnessed_for[node]) <= lost_for + ALERTED_AFTER;
     (has_failed && was_young && lost_for <= ALERTED_AFTER).then_some(excuses::LOST_OWNER)
+}
+
+/// Applies while a quorum runs but cannot write. A node without quorum alerts without the Raft log.
+fn excuse_for_full_disk(site: &Site) -> Option<Excuse> {
+    site.with(|m| {
+        let runs = |node: usize| m.machines[node].is_heard();
+        let writes = |node: usize| runs(node) && !m.machines[node].has(Trouble::FullDisk);
+        let cannot_write = m.judge.has_majority(runs) && !m.judge.has_majority(writes);
+        cannot_write.then_some(excuses::UNSTORED_ALERT)
+    })
 }
 
 fn has_alert(site: &Site) -> bool {

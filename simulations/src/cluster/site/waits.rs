@@ -30,8 +30,8 @@ pub(super) struct Waits {
     /// When the devices could last reach each node at the VIP.
     answered_at: BTreeMap<usize, u64>,
     is_vip_up: bool,
-    /// When the present owner began to answer for the VIP.
-    claimed_at: u64,
+    /// When each owner began to answer for the VIP, oldest first.
+    claims: Vec<u64>,
     owner_lacks_ports: bool,
     /// The owner has released the VIP since the last tick, and may have it again.
     was_released: bool,
@@ -146,8 +146,10 @@ impl Waits {
         answers.max_by_key(|(_, at)| *at)
     }
 
-    pub const fn claimed_at(&self) -> u64 {
-        self.claimed_at
+    /// The last claim of the VIP up to that time.
+    pub fn claimed_at(&self, until: u64) -> u64 {
+        let claim = self.claims.iter().rfind(|at| **at <= until);
+        claim.copied().unwrap_or_default()
     }
 
     pub const fn moved_at(&self) -> u64 {
@@ -364,7 +366,7 @@ fn follow_owner(site: &Site, has_quorum: bool) {
     }
     site.with(|m| {
         if owner.is_some() && owner != m.waits.owner {
-            m.waits.claimed_at = now();
+            m.waits.claims.push(now());
         }
         let was_interrupted =
             std::mem::take(&mut m.waits.was_released) || m.waits.owner_lacks_ports;
