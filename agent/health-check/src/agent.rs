@@ -3,6 +3,7 @@
 
 use crate::progress::{ProbePhase, ProbeProgress, with_timeout};
 use crate::tcp::connect;
+use ha_core::base::text::is_control;
 use ha_core::model::check::{AGENT_LINE_MAX, CheckResult, CheckStatus, Probe};
 use tokio::io::AsyncReadExt as _;
 
@@ -27,7 +28,7 @@ pub(crate) async fn probe(asked: &Probe) -> CheckResult {
         let line = line.split(['\r', '\n']).next().unwrap_or_default();
         // `with_text` would cut off the words at the end of a long line.
         Ok(CheckResult {
-            text: line.replace(char::is_control, " "),
+            text: line.replace(is_control, " "),
             ..CheckResult::of(CheckStatus::L7Ok)
         })
     })

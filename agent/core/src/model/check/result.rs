@@ -1,5 +1,6 @@
 //! The result of one health check.
 
+use crate::base::text::is_control;
 use serde::Serialize;
 use std::fmt;
 use std::time::Duration;
@@ -114,7 +115,7 @@ impl CheckResult {
     /// Sets the text, truncated and with control characters replaced by spaces.
     #[must_use]
     pub fn with_text(mut self, text: &str) -> CheckResult {
-        let plain = text.chars().map(|c| if c.is_control() { ' ' } else { c });
+        let plain = text.chars().map(|c| if is_control(c) { ' ' } else { c });
         self.text = plain.take(TEXT_MAX).collect();
         self
     }
@@ -181,8 +182,8 @@ mod tests {
         let wrong = of(CheckStatus::L7Sts).with_code(503).after(ms(12));
         assert_eq!(wrong.brief(), "L7STS/503 in 12ms");
         assert_eq!(
-            wrong.with_text("wanted\n200\u{1b}").to_string(),
-            "L7STS/503 in 12ms: wanted 200 "
+            wrong.with_text("wanted\n200\u{1b}\u{202e}").to_string(),
+            "L7STS/503 in 12ms: wanted 200  "
         );
         let long = of(CheckStatus::L7Rsp).with_text(&"é".repeat(500));
         assert_eq!(long.text.chars().count(), TEXT_MAX);
