@@ -18,7 +18,9 @@ use ha_core::base::time::Timestamp;
 use ha_core::control::controller::Controller;
 use ha_core::model::{AdminState, StickyPolicy};
 use ha_core::routing::guard;
-use ha_core::state::command::{AdminChange, AdminTarget, Command, HealthOverride, Outcome};
+use ha_core::state::command::{
+    AdminChange, AdminTarget, Command, HealthOverride, Outcome, Rejection,
+};
 use ha_core::state::overlay::Overlay;
 use ha_core::state::stored_text::reword;
 use ha_core::state::{
@@ -123,14 +125,17 @@ async fn guard_last_server(
 ) -> Result<(), RequestError> {
     let facts = cx.consensus.facts();
     let known = guard::with_failures(&facts, &cx.overlay().await);
-    let Some(refusal) = guard::refusal(&facts, known.as_ref(), target) else {
-        return Ok(());
-    };
+    let refusal = guard::refusal(&facts, known.as_ref(), target);
     let turn = lock.map(|lock| facts.check_turn(target, lock, cx.env.clock.wall()));
     let Some(Err(other)) = turn else {
-        return Err(rejection_error(&refusal));
+        return refusal.map_or(Ok(()), |refusal| Err(rejection_error(&refusal)));
     };
-    let text = format!("a backend would have no usable server left; {other}");
+    // `apply` would stop at the other cause.
+    let refusal = refusal.or_else(|| facts.check_last_server(target).err());
+    let Some(Rejection::LastServer { backend }) = refusal else {
+        return Ok(());
+    };
+    let text = format!("backend {backend} would have no usable server left; {other}");
     Err(RequestError::needs_force(text))
 }
 

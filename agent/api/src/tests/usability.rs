@@ -245,11 +245,13 @@ async fn a_failing_server_does_not_hide_a_node_that_is_out() {
     let cluster = start_three_servers().await;
     assert!(set_state(&cluster, "node-1", "drain").await);
     cluster.set_failing(NODE_2.into(), true);
-    let is_failing = |s: &pb::StatusReply| s.servers[1].usability == "failing";
-    cluster.wait_for_status(1, is_failing).await;
-    for refusal in refusals_of_node_3(&cluster).await {
-        assert!(refusal.contains("node-1"), "{refusal}");
-        assert!(refusal.contains("no usable server"), "{refusal}");
+    for usability in ["failing", "down"] {
+        let has_reached = |s: &pb::StatusReply| s.servers[1].usability == usability;
+        cluster.wait_for_status(1, has_reached).await;
+        for refusal in refusals_of_node_3(&cluster).await {
+            assert!(refusal.contains("node-1"), "{refusal}");
+            assert!(refusal.contains("app would have no usable"), "{refusal}");
+        }
     }
 }
 
