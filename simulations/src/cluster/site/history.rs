@@ -185,7 +185,13 @@ fn is_connect_after_return_pending(site: &Site, at: u64, failed_at: u64) -> bool
             })
         })
     };
-    site.setup.has_firewall && has_returned && site.with(|m| m.machines.iter().any(has_missed_stop))
+    // Only a server that could get devices makes the owner believe in the service.
+    let is_absent = |machine: &Machine| {
+        let mut troubles = machine.troubles_since(at).filter(|e| e.began_at <= at);
+        troubles.any(|e| matches!(e.trouble, Trouble::Off | Trouble::TakenOut))
+    };
+    let misleads = |machine: &Machine| has_missed_stop(machine) && !is_absent(machine);
+    site.setup.has_firewall && has_returned && site.with(|m| m.machines.iter().any(misleads))
 }
 
 /// Runs after the events, because a node may date an outage back.

@@ -110,8 +110,9 @@ fn excuse_for_lost_owner(site: &Site, node: usize) -> Option<Excuse> {
 
 /// Applies while a quorum runs but cannot write. A node without quorum alerts without the Raft log.
 fn excuse_for_full_disk(site: &Site) -> Option<Excuse> {
+    let started = Vec::from_iter(site.nodes().filter(|node| site.universe.is_started(*node)));
     site.with(|m| {
-        let runs = |node: usize| m.machines[node].is_heard();
+        let runs = |node: usize| started.contains(&node) && m.machines[node].is_heard();
         let writes = |node: usize| runs(node) && !m.machines[node].has(Trouble::FullDisk);
         let cannot_write = m.judge.has_majority(runs) && !m.judge.has_majority(writes);
         cannot_write.then_some(excuses::UNSTORED_ALERT)
