@@ -1,5 +1,5 @@
 //! Sends the same seeded traffic directly, through HAProxy and through the agent, and compares what
-//! arrives. `HA_SEED` sets the first seed.
+//! arrives. HAProxy's results are only counted. `HA_SEED` sets the first seed.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -226,6 +226,8 @@ struct Case {
 struct Findings {
     failures: Vec<String>,
     complete: usize,
+    /// Complete streams that were short or had no clean EOF through HAProxy.
+    incomplete_through_haproxy: usize,
     cut: usize,
     /// Cut streams that ended in a clean EOF, for each path.
     disguised: [usize; 3],
@@ -286,7 +288,9 @@ impl Case {
                 }
                 _ => {
                     findings.complete += 1;
-                    all.iter().all(whole)
+                    // HAProxy 2.6.12 has truncated such a stream, so its result is only counted.
+                    findings.incomplete_through_haproxy += usize::from(!whole(&haproxy));
+                    whole(&direct) && whole(&agent)
                 }
             };
             if !correct || agent.corrupt || agent.hung {
@@ -345,8 +349,8 @@ pub fn compare(paths: &Paths, traffic: Traffic) {
         case.check(&mut findings);
     }
     say(&format!(
-        "{} complete and {} cut streams; clean EOFs after a cut (direct, HAProxy, agent): {:?}",
-        findings.complete, findings.cut, findings.disguised
+        "{} complete streams ({} short or without a clean EOF through HAProxy) and {} cut streams; clean EOFs after a cut (direct, HAProxy, agent): {:?}",
+        findings.complete, findings.incomplete_through_haproxy, findings.cut, findings.disguised
     ));
     assert!(
         findings.failures.is_empty(),
