@@ -61,6 +61,11 @@ impl Recorded {
                     seen.push((from, answered, server));
                 }
             }
+            // A standby that still receives leases exits with 0 although its data may be stale.
+            What::Status if value["cut_off"].as_str().is_some_and(|why| !why.is_empty()) => {
+                assert_eq!(value["receives_leases"], true, "exit code 0: {value}");
+                self.old += 1;
+            }
             What::Status => self.saw(from, to, value),
         }
     }
