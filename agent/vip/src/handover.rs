@@ -30,8 +30,8 @@
 use crate::frames::Mac;
 use crate::tcp::{Syn, forwarded};
 use ha_core::control::carry_over::MisdirectedClients;
-use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 /// The TTL of a segment that the VIP owner passes to a former owner. No segment with this TTL or a
@@ -121,6 +121,12 @@ impl SynForwarder {
         if self.buffered.len() < MAX_BUFFERED {
             self.buffered.push((interface, syn, frame.to_vec()));
         }
+    }
+
+    /// Discards the buffered SYNs of these clients.
+    pub fn discard(&mut self, clients: &BTreeSet<SocketAddr>) {
+        self.buffered
+            .retain(|(_, syn, _)| !clients.contains(&SocketAddr::new(syn.from, syn.from_port)));
     }
 
     fn expire(&mut self, now: Duration) {

@@ -17,6 +17,7 @@
 //! The kernel's tick can still expire an element late, so each transaction also sets a
 //! [deadline](super::nftables::deadline).
 
+mod answered;
 pub(crate) mod detect;
 mod expiring;
 pub(crate) mod parking;

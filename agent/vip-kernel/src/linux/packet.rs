@@ -215,7 +215,7 @@ fn link_address(index: u32, protocol: u16) -> libc::sockaddr_ll {
 }
 
 /// Buffers SYNs while the reader waits for a CPU. Each frame uses about 2 KiB.
-const SYN_BUFFER: usize = 1 << 20;
+pub(crate) const SYN_BUFFER: usize = 1 << 20;
 /// The filter drops longer SYN frames.
 pub(crate) const LONGEST_SYN: usize = 256;
 

@@ -1,6 +1,6 @@
 //! Connection attempts while an address is handed over.
 
-use std::net::{IpAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::os::fd::AsRawFd as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -38,8 +38,7 @@ fn two_nodes(net: &Net) -> [Owner; 2] {
 }
 
 /// Starts a non-blocking connect from the thread's namespace.
-fn connect(address: IpAddr) -> TcpStream {
-    let to = std::net::SocketAddr::new(address, PORT);
+pub fn connect_to(to: SocketAddr) -> TcpStream {
     let socket = Socket::new(Domain::for_address(to), Type::STREAM.nonblocking(), None).unwrap();
     // Close with a reset so that thousands of ports do not stay in TIME_WAIT.
     socket.set_linger(Some(Duration::ZERO)).unwrap();
@@ -62,7 +61,7 @@ fn connect_always(
         let (mut open, mut outcomes, mut due) = (vec![], vec![], boot_now());
         while !(open.is_empty() && stop.load(Ordering::Relaxed)) {
             if boot_now() >= due && !stop.load(Ordering::Relaxed) {
-                open.push((connect(ip(address)), boot_now()));
+                open.push((connect_to((ip(address), PORT).into()), boot_now()));
                 due += ms(2);
             }
             let mut fds: Vec<libc::pollfd> = open
@@ -150,7 +149,7 @@ fn a_handover_fails_no_connect() {
 
 /// Pins the client's neighbour entries for the VIPs to `a`. The nodes get a static entry for the
 /// client, because its neighbour advertisements go to the VIP and would not reach `b`.
-fn fix_neighbours(net: &Net) {
+pub fn fix_neighbours(net: &Net) {
     for (at, address, of) in [
         ("c", V4, "a"),
         ("c", V6, "a"),
@@ -282,7 +281,9 @@ fn at_most_512_syns_are_buffered() {
     a.hand_over();
     let start = boot_now();
     let streams = net.within("c", || {
-        (0..800).map(|_| connect(ip(V4))).collect::<Vec<_>>()
+        (0..800)
+            .map(|_| connect_to((ip(V4), PORT).into()))
+            .collect::<Vec<_>>()
     });
     let took = boot_now() - start;
     std::thread::sleep((start + ms(300)).saturating_sub(boot_now()));

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use ha_vip::handover::{MAX_BUFFERED, SendOutcome, SynForwarder};
 
+use super::answered::AnsweredSyns;
 use crate::linux::address::plan::VipPlan;
 use crate::linux::clock::boot_now;
 use crate::linux::direct::marker::{FINAL, FIRST};
@@ -58,29 +59,27 @@ impl Parking {
         ))
     }
 
-    /// Starts capturing, and calls `block` to stop the kernel's answers. A SYN that arrives in between
-    /// may have been answered. If its connection is to continue, it is not forwarded, because a second
-    /// SYN-ACK would break that connection.
+    /// Starts capturing, and calls `block` to stop the kernel's answers. The kernel answers a SYN that
+    /// arrives in between. If its connection is to continue, that SYN is not forwarded, because a second
+    /// SYN-ACK would break the connection.
     pub(crate) fn begin(&self, plan: Arc<VipPlan>, block: impl FnOnce()) -> io::Result<()> {
+        let is_finishing = self.lock().is_finishing;
+        // This watch begins first, so that it covers every SYN that the taps capture.
+        let answered = is_finishing
+            .then(|| AnsweredSyns::watch(&plan))
+            .transpose()?;
         let indexes: BTreeSet<u32> = plan.placed.iter().map(|p| p.index).collect();
         let tap = |index| {
             PacketSocket::open(PacketFilter::Syns(index), None).map(|socket| (index, socket))
         };
         let taps: BTreeMap<_, _> = indexes.into_iter().map(tap).collect::<io::Result<_>>()?;
-        let is_finishing = self.lock().is_finishing;
         block();
-        for tap in taps.values().filter(|_| is_finishing) {
-            for _ in 0..MAX_BUFFERED {
-                if tap.receive(&mut [0; LONGEST_SYN]).is_err() {
-                    break;
-                }
-            }
-        }
         let live = Arc::new(AtomicBool::new(true));
         let handover = Handover {
             live: live.clone(),
             plan,
             taps,
+            answered,
             syns: SynForwarder::new(boot_now()),
         };
         self.end();
@@ -179,15 +178,22 @@ struct Handover {
     live: Arc<AtomicBool>,
     plan: Arc<VipPlan>,
     taps: BTreeMap<u32, PacketSocket>,
+    /// Present until the first claim, if the open connections continue.
+    answered: Option<AnsweredSyns>,
     syns: SynForwarder,
 }
 
 impl Handover {
     fn step(&mut self, claims: BTreeMap<IpAddr, Mac>) {
+        // Nothing is forwarded before a claim, and by then this kernel has stopped answering.
+        let answered = self.answered.take_if(|_| !claims.is_empty());
         for (vip, mac) in claims {
             self.syns.claimed(vip, mac, boot_now());
         }
         self.collect();
+        if let Some(answered) = answered {
+            self.syns.discard(&answered.into_clients());
+        }
         self.syns.forward(boot_now(), |index, frame| {
             let tap = self
                 .taps
