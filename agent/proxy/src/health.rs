@@ -1,8 +1,9 @@
 //! The data plane's self-check: the listeners have responded once, and the workers are running.
 //!
-//! Each worker records the time at least twice a second, so checking it is free. The listeners are
-//! tested over the network only once, after startup. A single late reading may mean that the
-//! machine was paused, so only several in a row count as a failure.
+//! Each worker records the time in its tick and while it serves sessions, so checking it is free.
+//! An overloaded worker therefore passes: its load would follow the VIP to the next node. The
+//! listeners are tested over the network only once, after startup. A single late reading may mean
+//! that the machine was paused, so only several in a row count as a failure.
 
 use super::shared::Shared;
 use crate::platform::sockets as sys;

@@ -23,7 +23,7 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-/// A worker is late if its loop has not run for this long.
+/// A worker is late if it has not run for this long.
 const LATE: Duration = Duration::from_secs(1);
 
 pub(super) struct Shared {
@@ -44,8 +44,8 @@ pub(super) struct Shared {
     reserves: Reserves,
     tables: Vec<Arc<Table>>,
     client_sessions: ClientSessions,
-    /// When each worker's loop last ran, in nanoseconds of boot time.
-    last_ticks: Vec<AtomicU64>,
+    /// When each worker last ran, in nanoseconds of boot time.
+    last_runs: Vec<AtomicU64>,
     /// Until when a stop wants to know which sessions are jobs, in nanoseconds of boot time.
     reviews_until: AtomicU64,
 }
@@ -80,7 +80,7 @@ impl Shared {
             client_sessions: ClientSessions::new(tables.clone()),
             tables,
             reviews_until: AtomicU64::new(0),
-            last_ticks: (0..workers).map(|_| Default::default()).collect(),
+            last_runs: (0..workers).map(|_| Default::default()).collect(),
         }
     }
 
@@ -121,13 +121,16 @@ impl Shared {
         self.events.note_shed(self.capacity.sessions());
     }
 
-    /// Records that a worker's loop is running.
-    pub(super) fn note_tick(&self, worker: usize) {
-        self.last_ticks[worker].store(self.now().0, Relaxed);
+    /// Records that a worker is running. The workers share a cache line, so most calls only read it.
+    pub(super) fn note_running(&self, worker: usize, now: Instant) {
+        let noted = &self.last_runs[worker];
+        if now.saturating_since(Instant(noted.load(Relaxed))) >= LATE / 10 {
+            noted.store(now.0, Relaxed);
+        }
     }
 
     pub(super) fn is_late(&self, worker: usize) -> bool {
-        let last = Instant(self.last_ticks[worker].load(Relaxed));
+        let last = Instant(self.last_runs[worker].load(Relaxed));
         self.now().saturating_since(last) > LATE
     }
 

@@ -199,7 +199,10 @@ impl Worker {
 
     /// Pending while the sessions are paused.
     pub(super) fn poll_serving(&self, session: u64, cx: &Context<'_>) -> Poll<()> {
-        if self.may_serve() {
+        let now = self.shared.now();
+        // A backlog of sessions can delay the tick for seconds, while the worker serves clients.
+        self.shared.note_running(self.index, now);
+        if self.shared.gate().carries_sessions(now) {
             return Poll::Ready(());
         }
         self.paused.wait(session, cx.waker());
@@ -416,9 +419,9 @@ impl Worker {
         let mut signs = SignSearch::default();
         loop {
             self.update_coarse();
-            shared.note_tick(self.index);
             let busy = self.table.len() > 0;
             let now = shared.now();
+            shared.note_running(self.index, now);
             let left = shared.gate().left(now);
             self.paused.follow(shared.gate(), now, &self.table);
             self.paused

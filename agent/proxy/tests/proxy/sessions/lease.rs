@@ -4,16 +4,17 @@ use crate::lab::*;
 use ha_core::model::BindingMode;
 use ha_core::routing::dispatch::{PendingBindings, RecentBinding};
 use ha_core::routing::gate::PAUSE_MAX;
-use ha_core::routing::view::Routes;
+use ha_core::routing::view::{Routes, View};
 use ha_core::state::stick::{StickEntry, StickKey};
 use ha_proxy::{Clock, ListenMode, Proxy, ProxyEvent, ProxySettings, WatchedGate};
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 const BIND: ProxySettings = settings(2, 0);
 
-fn closed(settings: ProxySettings, routes: std::sync::Arc<Routes>) -> Lab {
+fn closed(settings: ProxySettings, routes: Arc<Routes>) -> Lab {
     Lab::closed(settings, routes, TestBinder::new(true))
 }
 
@@ -122,20 +123,24 @@ async fn the_self_check_reaches_every_worker_with_a_closed_gate() {
     lab.proxy.self_check().await.unwrap();
 }
 
-/// While this is set, binding requests block.
-struct Stuck(AtomicBool);
+/// Blocks its worker in each binding request: while `is_stuck` is set, and then for `delay`.
+struct SlowBinder {
+    is_stuck: AtomicBool,
+    delay: Duration,
+}
 
-impl PendingBindings for Stuck {
+impl PendingBindings for SlowBinder {
     fn is_under_way(&self, _: &StickKey) -> bool {
         false
     }
 }
 
-impl ha_proxy::Binder for Stuck {
+impl ha_proxy::Binder for SlowBinder {
     fn bind(&self, _: StickKey, entry: StickEntry, _: RecentBinding) -> ha_proxy::Binding {
-        while self.0.load(Relaxed) {
+        while self.is_stuck.load(Relaxed) {
             std::thread::sleep(Duration::from_millis(1));
         }
+        std::thread::sleep(self.delay);
         let (sender, committed) = tokio::sync::oneshot::channel();
         let _ = sender.send(());
         ha_proxy::Binding { entry, committed }
@@ -146,12 +151,21 @@ impl ha_proxy::Binder for Stuck {
     }
 }
 
-#[tokio::test]
-async fn a_stalled_worker_fails_the_self_check_after_several_readings() {
+/// A proxy whose only worker is stuck in the session of `_client`.
+struct StuckProxy {
+    proxy: Proxy,
+    binder: Arc<SlowBinder>,
+    at: SocketAddr,
+    _client: tokio::net::TcpStream,
+    _view: tokio::sync::watch::Sender<Arc<View>>,
+}
+
+async fn stuck_proxy(delay: Duration) -> StuckProxy {
     let (address, [port]) = (own_address(), free_ports(own_address()).await);
     let mut b = backend_of(echo_server("a").await);
     b.persistence = sticky(BindingMode::Commit);
-    let stuck = std::sync::Arc::new(Stuck(AtomicBool::new(true)));
+    let is_stuck = AtomicBool::new(true);
+    let binder = Arc::new(SlowBinder { is_stuck, delay });
     let lab = Lab::start(1, routes(frontend(address, &[port]), b.clone())).await;
     let (view, seen) = tokio::sync::watch::channel(lab.view.borrow().clone());
     lab.proxy.shutdown();
@@ -159,12 +173,25 @@ async fn a_stalled_worker_fails_the_self_check_after_several_readings() {
     let (gate, clock) = (WatchedGate::new(), Clock { now: boot, wall });
     gate.open(boot() + Duration::from_secs(3600));
     let settings = ProxySettings { workers: 1, ..BIND };
-    let proxy = Proxy::start(settings, seen, gate, stuck.clone(), clock, events).unwrap();
+    let proxy = Proxy::start(settings, seen, gate, binder.clone(), clock, events).unwrap();
     proxy.self_check().await.unwrap();
     let at = SocketAddr::new(address, port);
     until("it listens", || is_listening(at)).await;
     let client = connect(at).await;
     until("the worker stalls", || proxy.counters().total == 1).await;
+    StuckProxy {
+        proxy,
+        binder,
+        at,
+        _client: client,
+        _view: view,
+    }
+}
+
+#[tokio::test]
+async fn a_stalled_worker_fails_the_self_check_after_several_readings() {
+    let stuck = stuck_proxy(Duration::ZERO).await;
+    let proxy = &stuck.proxy;
     tokio::time::sleep(Duration::from_millis(1200)).await;
     let looks: Vec<bool> = [proxy.self_check().await, proxy.self_check().await]
         .map(|look| look.is_ok())
@@ -172,7 +199,7 @@ async fn a_stalled_worker_fails_the_self_check_after_several_readings() {
     let third = proxy.self_check().await.unwrap_err().to_string();
     assert_eq!(looks, [true, true], "one late check is tolerated");
     assert!(third.contains("[0]"), "{third}");
-    stuck.0.store(false, Relaxed);
+    stuck.binder.is_stuck.store(false, Relaxed);
     let again = async {
         while proxy.self_check().await.is_err() {
             tokio::time::sleep(Duration::from_millis(5)).await;
@@ -181,7 +208,22 @@ async fn a_stalled_worker_fails_the_self_check_after_several_readings() {
     tokio::time::timeout(BOUND, again)
         .await
         .expect("the worker resumes");
-    drop((client, view));
+}
+
+/// A handover would take the backlog of clients to the next node, and from there to the next.
+#[tokio::test]
+async fn a_worker_that_works_through_a_backlog_passes_the_self_check() {
+    let stuck = stuck_proxy(Duration::from_millis(100)).await;
+    let mut backlog = Vec::new();
+    for _ in 0..30 {
+        backlog.push(connect(stuck.at).await);
+    }
+    stuck.binder.is_stuck.store(false, Relaxed);
+    for _ in 0..50 {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+        let checked = stuck.proxy.self_check().await;
+        ha_test_support::assert_timing!(Stability, checked.is_ok(), "{checked:?}");
+    }
 }
 
 #[tokio::test]
