@@ -112,6 +112,9 @@ impl<'a> Context<'a> {
     /// Nodes that have not acknowledged a `Lease` for one failover timeout. Learners are included
     /// because they run servers. The previous leader counts as unreachable until it answers. A
     /// survivor gets no reports, so it treats all other nodes as unreachable.
+    ///
+    /// A restarted node refuses for longer than its last grant counts. It is unreachable from its
+    /// first refusal, because it would otherwise seem to be back and then fail.
     pub fn unreachable_nodes(&self) -> impl Iterator<Item = NodeId> {
         let listens = self.leads() && !self.term.grants.is_released();
         let newest = self
@@ -133,6 +136,7 @@ impl<'a> Context<'a> {
                         && match self.term.grants.heard(*n) {
                             Some(at) => {
                                 newest.saturating_since(at) >= self.settings.failover_timeout
+                                    || self.refusal_of(*n) == Some(LeaseRefusal::JustStarted)
                             }
                             None => {
                                 Some(*n) == self.leaders.previous()

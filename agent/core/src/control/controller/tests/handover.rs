@@ -108,7 +108,7 @@ fn ready_node_hands_over_to_a_drained_node_only_on_request() {
 }
 
 #[test]
-fn restarted_node_is_no_successor_until_it_grants_the_lease() {
+fn restarted_node_is_unreachable_and_no_successor_until_it_grants_the_lease() {
     let mut node = Node::holding();
     assert_eq!(node.c.successor(Urgency::Advisable), Some(n(2)));
     let lease = sent(&node.wait(EVERY)).unwrap();
@@ -119,8 +119,10 @@ fn restarted_node_is_no_successor_until_it_grants_the_lease() {
         report: node.healthy.clone(),
     });
     assert_eq!(node.c.successor(Urgency::Advisable), None);
+    assert!(node.c.unreachable.contains(&n(2)), "its last grant is void");
     node.answer(2, lease);
     assert_eq!(node.c.successor(Urgency::Advisable), Some(n(2)));
+    assert!(!node.c.unreachable.contains(&n(2)));
 }
 
 #[test]
