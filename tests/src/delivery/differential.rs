@@ -1,5 +1,5 @@
 //! Sends the same seeded traffic directly, through HAProxy and through the agent, and compares what
-//! arrives. HAProxy's results are only counted. `HA_SEED` sets the first seed.
+//! arrives. HAProxy may truncate some streams, but not all. `HA_SEED` sets the first seed.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -352,6 +352,10 @@ pub fn compare(paths: &Paths, traffic: Traffic) {
         "{} complete streams ({} short or without a clean EOF through HAProxy) and {} cut streams; clean EOFs after a cut (direct, HAProxy, agent): {:?}",
         findings.complete, findings.incomplete_through_haproxy, findings.cut, findings.disguised
     ));
+    assert!(
+        findings.complete == 0 || findings.incomplete_through_haproxy < findings.complete,
+        "no stream arrived whole through HAProxy, so the comparison has no peer"
+    );
     assert!(
         findings.failures.is_empty(),
         "{}",
