@@ -11,7 +11,8 @@
 //!                                                 directly after an announcement
 //! ```
 //!
-//! A node that is finishing its connections forwards for as long as it does.
+//! A node that is finishing its connections forwards for as long as it does. It forwards no SYN
+//! that it has answered itself, because a second SYN-ACK would break that connection.
 //!
 //! Forwarding stops when this node owns the VIP again or shuts down. Once 512 frames are buffered,
 //! new ones are dropped, so a flood cannot evict the clients that have waited longest. A client
@@ -31,7 +32,7 @@ use crate::frames::Mac;
 use crate::tcp::{Syn, forwarded};
 use ha_core::control::carry_over::MisdirectedClients;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::time::Duration;
 
 /// The TTL of a segment that the VIP owner passes to a former owner. No segment with this TTL or a
@@ -43,6 +44,8 @@ const BUFFER_TIME: Duration = Duration::from_millis(500);
 /// How long after the release frames are forwarded.
 const FORWARD_TIME: Duration = Duration::from_secs(1);
 pub const MAX_BUFFERED: usize = 512;
+/// Leaves room for SYNs to the machine's own addresses.
+pub const MAX_ANSWERED: usize = 4 * MAX_BUFFERED;
 const MAX_FORWARDED: usize = 4096;
 /// Retry delay when the interface's transmit queue is full.
 const QUEUE_FULL: Duration = Duration::from_millis(1);
@@ -61,6 +64,8 @@ pub struct SynForwarder {
     released: Duration,
     /// Each with its interface and its frame.
     buffered: Vec<(u32, Syn, Vec<u8>)>,
+    /// The sender and the sequence number of each SYN that this node has answered.
+    answered: BTreeSet<(IpAddr, u32)>,
     owners: BTreeMap<IpAddr, Mac>,
     pub received: usize,
     pub forwarded: usize,
@@ -80,6 +85,11 @@ impl SynForwarder {
 
     pub fn is_over(&self, now: Duration) -> bool {
         now >= self.released + FORWARD_TIME && !self.is_finishing
+    }
+
+    /// Whether SYNs still wait for an announcement.
+    pub fn is_buffering(&self, now: Duration) -> bool {
+        now < self.released + BUFFER_TIME
     }
 
     /// How long the caller may wait before it calls [`SynForwarder::forward`] again.
@@ -110,6 +120,9 @@ impl SynForwarder {
     pub fn add(&mut self, interface: u32, syn: Syn, frame: &[u8], now: Duration) {
         self.expire(now);
         self.received += 1;
+        if self.answered.contains(&(syn.from, syn.sequence)) {
+            return;
+        }
         // A SYN from the owner itself says nothing about the network.
         if self
             .owners
@@ -123,14 +136,17 @@ impl SynForwarder {
         }
     }
 
-    /// Discards the buffered SYNs of these clients.
-    pub fn discard(&mut self, clients: &BTreeSet<SocketAddr>) {
-        self.buffered
-            .retain(|(_, syn, _)| !clients.contains(&SocketAddr::new(syn.from, syn.from_port)));
+    /// Records that this node has answered a SYN, before or after [`SynForwarder::add`] gets it.
+    pub fn note_answered(&mut self, from: IpAddr, sequence: u32) {
+        if self.answered.len() < MAX_ANSWERED {
+            self.answered.insert((from, sequence));
+            self.buffered
+                .retain(|(_, syn, _)| (syn.from, syn.sequence) != (from, sequence));
+        }
     }
 
     fn expire(&mut self, now: Duration) {
-        if now >= self.released + BUFFER_TIME {
+        if !self.is_buffering(now) {
             self.buffered
                 .retain(|(_, syn, _)| self.owners.contains_key(&syn.to));
         }
@@ -152,5 +168,29 @@ impl SynForwarder {
             self.forwarded += usize::from(outcome == SendOutcome::Sent);
             outcome == SendOutcome::QueueFull
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_answered_syn_is_not_buffered_in_either_order() {
+        let from = IpAddr::from([10, 0, 0, 3]);
+        let syn = |sequence| Syn {
+            from,
+            to: IpAddr::from([10, 0, 0, 100]),
+            from_mac: [2; 6],
+            sequence,
+        };
+        let mut syns = SynForwarder::default();
+        syns.note_answered(from, 1);
+        for sequence in 1..=3 {
+            syns.add(0, syn(sequence), &[], Duration::ZERO);
+        }
+        syns.note_answered(from, 2);
+        syns.note_answered(IpAddr::from([10, 0, 0, 4]), 3);
+        assert_eq!(syns.buffered, [(0, syn(3), vec![])]);
     }
 }

@@ -18,9 +18,9 @@ const CHECKSUM: Range<usize> = 16..18;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Syn {
     pub from: IpAddr,
-    pub from_port: u16,
     pub to: IpAddr,
     pub from_mac: Mac,
+    pub sequence: u32,
 }
 
 /// Parses a SYN. Rejects fragments and segments behind IPv6 extension headers.
@@ -30,9 +30,9 @@ pub fn read_syn(frame: &[u8]) -> Option<Syn> {
     // The two ECN flags are allowed.
     (tcp.syn() && !tcp.fin() && !tcp.rst() && !tcp.ack()).then_some(Syn {
         from: segment.from,
-        from_port: tcp.source_port(),
         to: segment.to,
         from_mac: segment.ethernet.source,
+        sequence: tcp.sequence_number(),
     })
 }
 
@@ -194,9 +194,9 @@ mod tests {
         for (from, to) in SYNS {
             let read = Syn {
                 from: from.parse().expect("valid address"),
-                from_port: 40_000,
                 to: to.parse().expect("valid address"),
                 from_mac: [2, 0, 0, 0, 0, 7],
+                sequence: 0x0102_0304,
             };
             for (flags, is_syn) in [
                 (0x02, true),

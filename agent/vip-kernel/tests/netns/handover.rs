@@ -160,13 +160,17 @@ fn each_syn_is_either_answered_or_forwarded_when_connections_are_carried_over() 
             let lost = &(&sent - &answered) - &forwarded;
             let (here, there) = (answered.len(), forwarded.len());
             println!("{address}: {here} answered, {there} forwarded, lost {lost:?}, {took:?}");
-            // The kernel answers again after 200 ms, and a client then retransmits after 1 s.
-            assert_timing!(Latency, took < ms(200), "the handover took {took:?}");
-            if took < ms(200) {
-                assert!(lost.is_empty(), "{address}: lost {lost:?}");
-                assert!(answered.is_disjoint(&forwarded), "{address}: two answers");
-            }
-            split_bursts += usize::from(here > 0 && there > 0);
+            // The kernel answers again after 200 ms.
+            let is_in_time = took < ms(200);
+            assert!(
+                !is_in_time || answered.is_disjoint(&forwarded),
+                "{address}: two answers"
+            );
+            assert_timing!(Latency, is_in_time, "the handover took {took:?}");
+            // A stall can delay the forwarding until the capture has ended.
+            assert_timing!(Stability, lost.is_empty(), "{address}: lost {lost:?}");
+            // The first SYN precedes the handover.
+            split_bursts += usize::from(here > 1 && there > 0);
         }
         assert_timing!(Coverage, split_bursts > 0);
     }

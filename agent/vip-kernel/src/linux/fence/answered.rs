@@ -5,10 +5,10 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::net::{SocketAddr, UdpSocket};
+use std::net::UdpSocket;
 
-use etherparse::Ipv4HeaderSlice;
-use ha_vip::handover::MAX_BUFFERED;
+use etherparse::{Ipv4HeaderSlice, TcpHeaderSlice};
+use ha_vip::handover::{MAX_ANSWERED, SynForwarder};
 use rustix::net::sockopt::set_socket_recv_buffer_size_force;
 use socket2::{Domain, Protocol, Socket, Type};
 
@@ -25,21 +25,19 @@ impl AnsweredSyns {
         sockets.map(Self)
     }
 
-    /// The senders of the SYNs that have reached TCP since [`AnsweredSyns::watch`].
-    pub(super) fn into_clients(self) -> BTreeSet<SocketAddr> {
-        let mut clients = BTreeSet::new();
+    /// Tells `syns` which SYNs have reached TCP since the last call.
+    pub(super) fn report_to(&self, syns: &mut SynForwarder) {
         let mut buffer = [0; LONGEST_SYN];
         for socket in &self.0 {
-            // SYNs to the machine's own addresses are in the queue too.
-            for _ in 0..2 * MAX_BUFFERED {
+            for _ in 0..MAX_ANSWERED {
                 let Ok((length, from)) = socket.recv_from(&mut buffer) else {
                     break;
                 };
-                let port = source_port(&buffer[..length], from.is_ipv4());
-                clients.extend(port.map(|port| SocketAddr::new(from.ip(), port)));
+                if let Some(sequence) = sequence_number(&buffer[..length], from.is_ipv4()) {
+                    syns.note_answered(from.ip(), sequence);
+                }
             }
         }
-        clients
     }
 }
 
@@ -63,7 +61,7 @@ fn open(is_ipv4: bool) -> io::Result<UdpSocket> {
     set_socket_recv_buffer_size_force(&socket, SYN_BUFFER)?;
     let socket = UdpSocket::from(socket);
     // The socket received all of TCP until it had its filter.
-    for _ in 0..2 * MAX_BUFFERED {
+    for _ in 0..MAX_ANSWERED {
         if socket.recv(&mut []).is_err() {
             break;
         }
@@ -71,12 +69,12 @@ fn open(is_ipv4: bool) -> io::Result<UdpSocket> {
     Ok(socket)
 }
 
-fn source_port(packet: &[u8], is_ipv4: bool) -> Option<u16> {
+fn sequence_number(packet: &[u8], is_ipv4: bool) -> Option<u32> {
     let header_length = if is_ipv4 {
         Ipv4HeaderSlice::from_slice(packet).ok()?.slice().len()
     } else {
         0
     };
-    let port = packet.get(header_length..)?.first_chunk()?;
-    Some(u16::from_be_bytes(*port))
+    let tcp = TcpHeaderSlice::from_slice(packet.get(header_length..)?).ok()?;
+    Some(tcp.sequence_number())
 }

@@ -178,7 +178,7 @@ struct Handover {
     live: Arc<AtomicBool>,
     plan: Arc<VipPlan>,
     taps: BTreeMap<u32, PacketSocket>,
-    /// Present until the first claim, if the open connections continue.
+    /// Present while SYNs are buffered, if the open connections continue.
     answered: Option<AnsweredSyns>,
     syns: SynForwarder,
 }
@@ -186,14 +186,16 @@ struct Handover {
 impl Handover {
     fn step(&mut self, claims: BTreeMap<IpAddr, Mac>) {
         // Nothing is forwarded before a claim, and by then this kernel has stopped answering.
-        let answered = self.answered.take_if(|_| !claims.is_empty());
+        if let Some(answered) = &self.answered {
+            answered.report_to(&mut self.syns);
+        }
+        // A raw socket costs the kernel a copy of every TCP packet.
+        self.answered
+            .take_if(|_| !self.syns.is_buffering(boot_now()));
         for (vip, mac) in claims {
             self.syns.claimed(vip, mac, boot_now());
         }
         self.collect();
-        if let Some(answered) = answered {
-            self.syns.discard(&answered.into_clients());
-        }
         self.syns.forward(boot_now(), |index, frame| {
             let tap = self
                 .taps
