@@ -194,15 +194,20 @@ impl Worker {
     }
 
     pub(super) fn has_lease(&self) -> bool {
-        self.shared.gate().is_open(self.shared.now())
+        self.shared.gate().is_open(self.note_running())
+    }
+
+    /// Tells the self-check that this worker runs, and returns the time. The tick alone cannot show
+    /// that, because a backlog of sessions or datagrams delays it for seconds.
+    fn note_running(&self) -> Instant {
+        let now = self.shared.now();
+        self.shared.note_running(self.index, now);
+        now
     }
 
     /// Pending while the sessions are paused.
     pub(super) fn poll_serving(&self, session: u64, cx: &Context<'_>) -> Poll<()> {
-        let now = self.shared.now();
-        // A backlog of sessions can delay the tick for seconds, while the worker serves clients.
-        self.shared.note_running(self.index, now);
-        if self.shared.gate().carries_sessions(now) {
+        if self.shared.gate().carries_sessions(self.note_running()) {
             return Poll::Ready(());
         }
         self.paused.wait(session, cx.waker());
@@ -420,8 +425,7 @@ impl Worker {
         loop {
             self.update_coarse();
             let busy = self.table.len() > 0;
-            let now = shared.now();
-            shared.note_running(self.index, now);
+            let now = self.note_running();
             let left = shared.gate().left(now);
             self.paused.follow(shared.gate(), now, &self.table);
             self.paused
