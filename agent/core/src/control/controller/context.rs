@@ -136,7 +136,7 @@ impl<'a> Context<'a> {
                         && match self.term.grants.heard(*n) {
                             Some(at) => {
                                 newest.saturating_since(at) >= self.settings.failover_timeout
-                                    || self.refusal_of(*n) == Some(LeaseRefusal::JustStarted)
+                                    || self.has_just_started(*n)
                             }
                             None => {
                                 Some(*n) == self.leaders.previous()
@@ -214,6 +214,11 @@ impl<'a> Context<'a> {
     pub fn refusal_of(&self, node: NodeId) -> Option<LeaseRefusal> {
         let (refusal, sent) = *self.term.refusals.get(&node)?;
         (self.newest_lease() < sent + self.settings.failover_timeout).then_some(refusal)
+    }
+
+    /// Whether `node` refuses leases and votes because its agent has just started.
+    pub fn has_just_started(&self, node: NodeId) -> bool {
+        self.refusal_of(node) == Some(LeaseRefusal::JustStarted)
     }
 
     pub fn newest_lease(&self) -> Instant {

@@ -13,7 +13,6 @@ use crate::base::version::RecordVersion;
 use crate::control::controller::Urgency;
 use crate::control::controller::context::Context;
 use crate::control::controller::owner::successor;
-use crate::control::lease::LeaseRefusal;
 use std::time::Duration;
 
 /// How long a stopping agent waits for the voters to change.
@@ -75,10 +74,9 @@ pub fn delays_stop(cx: &Context<'_>, now: Instant, since: Instant) -> bool {
 fn awaits_successor(cx: &Context<'_>, now: Instant) -> bool {
     let is_new_leader = now < cx.led_since + cx.settings.lease_answered_every * 2;
     let is_awaited = |node: NodeId| {
-        let has_just_started = cx.refusal_of(node) == Some(LeaseRefusal::JustStarted);
         cx.facts.is_server(node)
             && cx.report_of(node).is_none()
-            && (has_just_started || is_new_leader)
+            && (cx.has_just_started(node) || is_new_leader)
     };
     cx.ownership.holding().is_some()
         && successor::choose(cx, Urgency::SHUTDOWN).is_none()

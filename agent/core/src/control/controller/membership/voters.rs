@@ -337,13 +337,10 @@ pub fn fault_tolerance_without(
     if !cx.leads() || sets.is_empty() {
         return None;
     }
+    let is_live = |n| cx.is_reachable(now, n) && !cx.has_just_started(n) && !reverted.contains(&n);
     let mut found: Option<FaultTolerance> = None;
     for set in sets {
-        let live: BTreeSet<NodeId> = set
-            .iter()
-            .copied()
-            .filter(|n| cx.is_reachable(now, *n) && !reverted.contains(n))
-            .collect();
+        let live: BTreeSet<NodeId> = set.iter().copied().filter(|n| is_live(*n)).collect();
         // A node that cannot write still grants leases, but takes no part in an election.
         let full = live.iter().filter(|n| cx.cannot_write(**n)).count();
         let deaths = ToleranceScore::of(set.len(), live.len())?
@@ -366,7 +363,6 @@ pub fn fault_tolerance_without(
             },
         });
     }
-    let is_live = |n| cx.is_reachable(now, n) && !reverted.contains(&n);
     found.map(|found| possible_owners::limit_to_owners(cx, found, is_live))
 }
 

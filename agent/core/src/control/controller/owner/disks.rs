@@ -10,7 +10,6 @@ use crate::base::time::Instant;
 use crate::control::carry_over;
 use crate::control::controller::NodeReport;
 use crate::control::controller::context::Context;
-use crate::control::lease::LeaseRefusal;
 use crate::control::vip_check::VipCheckState;
 use crate::model::Role;
 use crate::state::Facts;
@@ -83,8 +82,7 @@ pub fn is_needed_without_log(cx: &Context<'_>, now: Instant, can_restart: bool) 
     // An exit resets the connections, so it is right only where no handover will follow.
     let will_hand_over =
         successor::choose(cx, Urgency::Forced).is_some() && !cx.lacks_write_quorum();
-    let is_starting = |node| cx.refusal_of(node) == Some(LeaseRefusal::JustStarted);
-    let awaits_voter = cx.other_voters().any(is_starting);
+    let awaits_voter = cx.other_voters().any(|node| cx.has_just_started(node));
     let restart_helps = can_restart && !awaits_voter && !cx.lacks_write_quorum_if(true);
     takeover::may_own_vip(cx) && (will_hand_over || awaits_disk_reports(cx, now) || !restart_helps)
 }

@@ -108,7 +108,7 @@ fn ready_node_hands_over_to_a_drained_node_only_on_request() {
 }
 
 #[test]
-fn restarted_node_is_unreachable_and_no_successor_until_it_grants_the_lease() {
+fn restarted_node_is_no_successor_until_it_grants_the_lease() {
     let mut node = Node::holding();
     assert_eq!(node.c.successor(Urgency::Advisable), Some(n(2)));
     let lease = sent(&node.wait(EVERY)).unwrap();
@@ -119,10 +119,27 @@ fn restarted_node_is_unreachable_and_no_successor_until_it_grants_the_lease() {
         report: node.healthy.clone(),
     });
     assert_eq!(node.c.successor(Urgency::Advisable), None);
-    assert!(node.c.unreachable.contains(&n(2)), "its last grant is void");
     node.answer(2, lease);
     assert_eq!(node.c.successor(Urgency::Advisable), Some(n(2)));
-    assert!(!node.c.unreachable.contains(&n(2)));
+}
+
+/// Its last grant is recent enough to count, but the node would refuse a vote.
+#[test]
+fn restarted_node_is_unreachable_until_it_grants_the_lease() {
+    let mut node = Node::holding();
+    node.renew(&[1, 2, 3]);
+    let tolerance = |node: &Node| node.c.fault_tolerance(at(node.now)).unwrap().deaths;
+    let lease = sent(&node.wait(EVERY)).unwrap();
+    assert_eq!(tolerance(&node), 1);
+    node.feed(Event::LeaseAnswered {
+        from: n(2),
+        lease,
+        result: Err(LeaseRefusal::JustStarted),
+        report: node.healthy.clone(),
+    });
+    assert_eq!((tolerance(&node), node.c.unreachable()), (0, [n(2)].into()));
+    node.answer(2, lease);
+    assert_eq!((tolerance(&node), node.c.unreachable()), (1, [].into()));
 }
 
 #[test]
