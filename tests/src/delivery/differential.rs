@@ -228,6 +228,7 @@ struct Findings {
     complete: usize,
     /// Complete streams that were short or had no clean EOF through HAProxy.
     incomplete_through_haproxy: usize,
+    has_haproxy_delivered: bool,
     cut: usize,
     /// Cut streams that ended in a clean EOF, for each path.
     disguised: [usize; 3],
@@ -288,8 +289,9 @@ impl Case {
                 }
                 _ => {
                     findings.complete += 1;
-                    // HAProxy 2.6.12 has truncated such a stream, so its result is only counted.
+                    // HAProxy 2.6.12 has truncated such a stream, so one failure is only counted.
                     findings.incomplete_through_haproxy += usize::from(!whole(&haproxy));
+                    findings.has_haproxy_delivered |= whole(&haproxy) && sender.size > 0;
                     whole(&direct) && whole(&agent)
                 }
             };
@@ -353,13 +355,13 @@ pub fn compare(paths: &Paths, traffic: Traffic) {
         findings.complete, findings.incomplete_through_haproxy, findings.cut, findings.disguised
     ));
     assert!(
-        findings.complete == 0 || findings.incomplete_through_haproxy < findings.complete,
-        "no stream arrived whole through HAProxy, so the comparison has no peer"
-    );
-    assert!(
         findings.failures.is_empty(),
         "{}",
         findings.failures.join("\n")
+    );
+    assert!(
+        findings.has_haproxy_delivered,
+        "no data arrived whole through HAProxy, so the comparison has no peer"
     );
 }
 
