@@ -250,6 +250,18 @@ fn a_restart_and_a_failover_raise_nothing() {
 }
 
 #[test]
+fn a_restart_raises_nothing_with_the_longest_failover_timeout() {
+    let mut site = Site::new();
+    site.tracker.set_failover_timeout(Duration::from_secs(10));
+    site.unreachable.insert(node(2));
+    assert_eq!(site.run(11), NONE);
+    site.unreachable.clear();
+    assert_eq!(site.run(30), NONE);
+    site.unreachable.insert(node(2));
+    assert_eq!(site.run(13)[0], "12 node-down warning");
+}
+
+#[test]
 fn a_new_leader_ends_what_its_predecessor_began_and_repeats_nothing() {
     let mut site = Site::new();
     site.obstacle(2, "no carrier");

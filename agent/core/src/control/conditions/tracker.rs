@@ -247,7 +247,9 @@ impl Tracker {
             // A failing application has already outlasted an ordinary failover.
             VipDown if seen.condition.began.is_some() => CONFIRMED,
             QuorumLost | VipDown => self.fails_over_in(),
-            NodeDown | NodeIneligible | RedundancyLost | DirectFailed | ServerDown => RESTART,
+            // A restarted agent grants no lease for one failover timeout.
+            NodeDown | RedundancyLost => RESTART.max(self.failover_timeout + CONFIRMED),
+            NodeIneligible | DirectFailed | ServerDown => RESTART,
             BackendDown | PortDown | HookFailed | NodeStale | DiskFault | AdapterFault
             | BackupFailed | NodeOverdue | PacketLoss | ServerHung | VipFlapping => CONFIRMED,
             SegmentFault | ProbeMissing | StopPending | LeftOut => RESTART,

@@ -337,15 +337,20 @@ pub fn fault_tolerance_without(
     if !cx.leads() || sets.is_empty() {
         return None;
     }
-    let is_live = |n| cx.is_reachable(now, n) && !cx.has_just_started(n) && !reverted.contains(&n);
     let mut found: Option<FaultTolerance> = None;
     for set in sets {
-        let live: BTreeSet<NodeId> = set.iter().copied().filter(|n| is_live(*n)).collect();
-        // A node that cannot write still grants leases, but takes no part in an election.
-        let full = live.iter().filter(|n| cx.cannot_write(**n)).count();
+        let mut live: BTreeSet<NodeId> = set
+            .iter()
+            .copied()
+            .filter(|n| cx.is_reachable(now, *n) && !reverted.contains(n))
+            .collect();
+        // These nodes still count for the lease, but take no part in an election.
+        let cannot_vote = |n: &&NodeId| cx.cannot_write(**n) || cx.has_just_started(**n);
+        let without_vote = live.iter().filter(cannot_vote).count();
         let deaths = ToleranceScore::of(set.len(), live.len())?
             .deaths
-            .saturating_sub(full);
+            .saturating_sub(without_vote);
+        live.retain(|n| !cx.has_just_started(*n));
         let fault_tolerance = FaultTolerance {
             deaths,
             critical: if deaths == 0 { live } else { BTreeSet::new() },
@@ -363,6 +368,7 @@ pub fn fault_tolerance_without(
             },
         });
     }
+    let is_live = |n| cx.is_reachable(now, n) && !reverted.contains(&n);
     found.map(|found| possible_owners::limit_to_owners(cx, found, is_live))
 }
 
@@ -427,7 +433,8 @@ pub fn failed_nodes(cx: &Context<'_>) -> BTreeSet<NodeId> {
             !set.contains(*one) || many > set.len() / 2
         })
     };
-    unreachable.iter().filter(is_gone).copied().collect()
+    let silent = unreachable.iter().filter(|n| !cx.has_just_started(**n));
+    silent.filter(is_gone).copied().collect()
 }
 
 /// A joint membership that lasts longer than this is settled.

@@ -138,6 +138,8 @@ fn restarted_node_is_unreachable_until_it_grants_the_lease() {
         report: node.healthy.clone(),
     });
     assert_eq!((tolerance(&node), node.c.unreachable()), (0, [n(2)].into()));
+    let critical = node.c.fault_tolerance(at(node.now)).unwrap().critical;
+    assert_eq!(critical, [n(1), n(3)].into());
     node.answer(2, lease);
     assert_eq!((tolerance(&node), node.c.unreachable()), (1, [].into()));
 }
