@@ -154,6 +154,10 @@ impl SynForwarder {
 
     /// Sends the SYNs whose VIP has a new owner.
     pub fn forward(&mut self, now: Duration, mut send: impl FnMut(u32, &[u8]) -> SendOutcome) {
+        // A later copy is a retransmission, which shows that its client got no answer.
+        if !self.is_buffering(now) {
+            self.answered.clear();
+        }
         if self.is_over(now) || self.owners.is_empty() {
             return;
         }
@@ -192,5 +196,9 @@ mod tests {
         syns.note_answered(from, 2);
         syns.note_answered(IpAddr::from([10, 0, 0, 4]), 3);
         assert_eq!(syns.buffered, [(0, syn(3), vec![])]);
+
+        syns.forward(BUFFER_TIME, |_, _| SendOutcome::Sent);
+        syns.add(0, syn(1), &[], BUFFER_TIME);
+        assert_eq!(syns.buffered, [(0, syn(1), vec![])], "a retransmission");
     }
 }

@@ -289,7 +289,7 @@ impl Case {
                 }
                 _ => {
                     findings.complete += 1;
-                    // HAProxy 2.6.12 has truncated such a stream, so one failure is only counted.
+                    // HAProxy 2.6.12 has truncated such a stream, so its failures are only counted.
                     findings.incomplete_through_haproxy += usize::from(!whole(&haproxy));
                     findings.has_haproxy_delivered |= whole(&haproxy) && sender.size > 0;
                     whole(&direct) && whole(&agent)
