@@ -101,6 +101,10 @@ impl SynForwarder {
         {
             return QUEUE_FULL;
         }
+        // The answered SYNs must be forgotten before their retransmissions arrive.
+        if self.is_buffering(now) {
+            return self.released + BUFFER_TIME - now;
+        }
         if self.is_finishing {
             return FORWARD_TIME;
         }
@@ -197,8 +201,14 @@ mod tests {
         syns.note_answered(IpAddr::from([10, 0, 0, 4]), 3);
         assert_eq!(syns.buffered, [(0, syn(3), vec![])]);
 
-        syns.forward(BUFFER_TIME, |_, _| SendOutcome::Sent);
-        syns.add(0, syn(1), &[], BUFFER_TIME);
+        syns.is_finishing = true;
+        let woken = syns.timeout(Duration::ZERO);
+        assert!(
+            woken < Duration::from_secs(1),
+            "a client retransmits after 1 s"
+        );
+        syns.forward(woken, |_, _| SendOutcome::Sent);
+        syns.add(0, syn(1), &[], woken);
         assert_eq!(syns.buffered, [(0, syn(1), vec![])], "a retransmission");
     }
 }
