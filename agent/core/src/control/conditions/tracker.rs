@@ -26,7 +26,7 @@ use std::time::Duration;
 
 /// A condition is over once it has been absent for this long.
 const CLEAR_AFTER: Duration = Duration::from_secs(2);
-/// Longer than a restart of an agent. With the batching of notifications, an alert takes 12 s.
+/// Longer than a restart of an agent. With the batching of notifications, this makes 12 s.
 pub(crate) const RESTART: Duration = Duration::from_secs(8);
 const _: () = assert!(RESTART.as_secs() < Restart::STEADY_FOR.as_secs());
 /// Longer than an election with a split vote.

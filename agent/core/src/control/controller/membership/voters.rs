@@ -339,7 +339,7 @@ pub fn fault_tolerance_without(
     }
     let mut found: Option<FaultTolerance> = None;
     for set in sets {
-        let mut live: BTreeSet<NodeId> = set
+        let live: BTreeSet<NodeId> = set
             .iter()
             .copied()
             .filter(|n| cx.is_reachable(now, *n) && !reverted.contains(n))
@@ -350,10 +350,14 @@ pub fn fault_tolerance_without(
         let deaths = ToleranceScore::of(set.len(), live.len())?
             .deaths
             .saturating_sub(without_vote);
-        live.retain(|n| !cx.has_just_started(*n));
+        // A restarted node is critical only if there is no quorum without it.
+        let mut granting = live.clone();
+        granting.retain(|n| !cx.has_just_started(*n));
+        let has_quorum = granting.len() > set.len() / 2;
+        let needed = if has_quorum { granting } else { live };
         let fault_tolerance = FaultTolerance {
             deaths,
-            critical: if deaths == 0 { live } else { BTreeSet::new() },
+            critical: if deaths == 0 { needed } else { BTreeSet::new() },
             alone: set.len() == 1,
             ..FaultTolerance::default()
         };
@@ -368,7 +372,7 @@ pub fn fault_tolerance_without(
             },
         });
     }
-    let is_live = |n| cx.is_reachable(now, n) && !reverted.contains(&n);
+    let is_live = |n| cx.is_reachable(now, n) && !cx.has_just_started(n) && !reverted.contains(&n);
     found.map(|found| possible_owners::limit_to_owners(cx, found, is_live))
 }
 

@@ -145,6 +145,20 @@ fn restarted_node_is_unreachable_until_it_grants_the_lease() {
 }
 
 #[test]
+fn restarted_node_is_critical_if_the_quorum_needs_it() {
+    let mut node = Node::holding();
+    let lease = sent(&node.wait(EVERY)).unwrap();
+    node.feed(Event::LeaseAnswered {
+        from: n(2),
+        lease,
+        result: Err(LeaseRefusal::JustStarted),
+        report: node.healthy.clone(),
+    });
+    let critical = node.c.fault_tolerance(at(node.now)).unwrap().critical;
+    assert_eq!(critical, [n(1), n(2)].into(), "node 3 has never answered");
+}
+
+#[test]
 fn maintenance_never_moves_the_vip_to_another_node_in_maintenance() {
     let mut node = Node::holding();
     node.maintain(&[2, 1]);
