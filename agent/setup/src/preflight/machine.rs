@@ -201,8 +201,9 @@ mod tests {
         let CheckOutcome(verdict, found, _) =
             run_at(PreflightStage::Manual, listen, &agent(&at, dir.path()));
         assert_eq!(verdict, Verdict::Failed, "{found}");
-        drop(taken);
-        assert_eq!(run(listen, &agent(&at, dir.path())).0, Verdict::Ok);
+        // Closing `taken` would not free its port while another test's child process has a copy.
+        let free = at.replace("127.0.0.1", "127.0.0.2");
+        assert_eq!(run(listen, &agent(&free, dir.path())).0, Verdict::Ok);
         assert_eq!(
             run(listen, &agent("192.0.2.77:7400", dir.path())).0,
             Verdict::Failed,
