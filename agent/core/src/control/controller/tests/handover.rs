@@ -107,17 +107,21 @@ fn ready_node_hands_over_to_a_drained_node_only_on_request() {
     assert_eq!(node.c.handing_over_to(), Some(n(2)));
 }
 
+fn refuse_after_restart(node: &mut Node, from: u8, lease: Lease) {
+    node.feed(Event::LeaseAnswered {
+        from: n(from),
+        lease,
+        result: Err(LeaseRefusal::JustStarted),
+        report: node.healthy.clone(),
+    });
+}
+
 #[test]
 fn restarted_node_is_no_successor_until_it_grants_the_lease() {
     let mut node = Node::holding();
     assert_eq!(node.c.successor(Urgency::Advisable), Some(n(2)));
     let lease = sent(&node.wait(EVERY)).unwrap();
-    node.feed(Event::LeaseAnswered {
-        from: n(2),
-        lease,
-        result: Err(LeaseRefusal::JustStarted),
-        report: node.healthy.clone(),
-    });
+    refuse_after_restart(&mut node, 2, lease);
     assert_eq!(node.c.successor(Urgency::Advisable), None);
     node.answer(2, lease);
     assert_eq!(node.c.successor(Urgency::Advisable), Some(n(2)));
@@ -131,12 +135,7 @@ fn restarted_node_is_unreachable_until_it_grants_the_lease() {
     let tolerance = |node: &Node| node.c.fault_tolerance(at(node.now)).unwrap().deaths;
     let lease = sent(&node.wait(EVERY)).unwrap();
     assert_eq!(tolerance(&node), 1);
-    node.feed(Event::LeaseAnswered {
-        from: n(2),
-        lease,
-        result: Err(LeaseRefusal::JustStarted),
-        report: node.healthy.clone(),
-    });
+    refuse_after_restart(&mut node, 2, lease);
     assert_eq!((tolerance(&node), node.c.unreachable()), (0, [n(2)].into()));
     let critical = node.c.fault_tolerance(at(node.now)).unwrap().critical;
     assert_eq!(critical, [n(1), n(3)].into());
@@ -148,12 +147,7 @@ fn restarted_node_is_unreachable_until_it_grants_the_lease() {
 fn restarted_node_is_critical_if_the_quorum_needs_it() {
     let mut node = Node::holding();
     let lease = sent(&node.wait(EVERY)).unwrap();
-    node.feed(Event::LeaseAnswered {
-        from: n(2),
-        lease,
-        result: Err(LeaseRefusal::JustStarted),
-        report: node.healthy.clone(),
-    });
+    refuse_after_restart(&mut node, 2, lease);
     let critical = node.c.fault_tolerance(at(node.now)).unwrap().critical;
     assert_eq!(critical, [n(1), n(2)].into(), "node 3 has never answered");
 }
