@@ -17,6 +17,7 @@ use ha_core::state::events::typed::TypedEvent;
 use ha_core::state::overlay::Overlay;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -229,11 +230,20 @@ pub(crate) async fn watch_conditions(
 ) {
     let cx = &watch.cx;
     watch.load_markers();
-    // Unset until the Raft log has been replayed, so that old changes are not logged again.
+    // Unset until this node has caught up, so that old changes are not logged again.
     let mut logged: Option<Arc<Facts>> = None;
+    let mut caught_up = pin!(cx.consensus.caught_up());
     let mut logged_overlay = Overlay::default();
     loop {
-        cx.env.clock.rest(EVERY).await;
+        let mut rest = cx.env.clock.rest(EVERY);
+        loop {
+            tokio::select! {
+                biased;
+                // The state of the next round would hide the changes until then.
+                () = &mut caught_up, if logged.is_none() => logged = Some(cx.consensus.facts()),
+                () = &mut rest => break,
+            }
+        }
         let Some((changes, standing)) = watch.round(channels()).await else {
             return;
         };
@@ -258,13 +268,13 @@ pub(crate) async fn watch_conditions(
             .await
             .ok();
         let facts = cx.consensus.facts();
-        if let Some(before) = logged
-            .as_ref()
-            .filter(|before| !Arc::ptr_eq(before, &facts))
+        if let Some(before) = &mut logged
+            && !Arc::ptr_eq(before, &facts)
         {
             for (severity, line) in log::changes(before, &facts, standing.leads) {
                 write_log(severity, &line);
             }
+            *before = facts.clone();
         }
         let before = std::mem::take(&mut logged_overlay);
         if cx.is_survivor() {
@@ -272,10 +282,6 @@ pub(crate) async fn watch_conditions(
             for (severity, line) in log::survivor_changes(&facts, &before, &logged_overlay) {
                 write_log(severity, &line);
             }
-        }
-        let is_caught_up = matches!(standing.viewpoint, Viewpoint::Leader | Viewpoint::Follower);
-        if logged.is_some() || is_caught_up {
-            logged = Some(facts);
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Tests of the API across nodes and over time, on a [`TestCluster`].
 
 mod absence;
+mod agent_log;
 mod backup;
 mod check_trial;
 mod compaction;

@@ -336,7 +336,7 @@ impl<R: Runtime> Consensus<R> {
     /// The replay at startup may end earlier, because the commit marker is not durable. Openraft
     /// never reads `cluster_committed` from disk, and a leader that has committed an entry of its
     /// own term has committed all earlier ones.
-    pub(crate) async fn caught_up(&self) {
+    pub async fn caught_up(&self) {
         let (mut metrics, mut target) = (self.raft.metrics(), None);
         loop {
             {
