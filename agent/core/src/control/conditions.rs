@@ -460,10 +460,11 @@ impl Situation<'_> {
             let warms = health.is_some_and(|h| h.warms);
             let (name, status) = (place.name(), state.status_text(None));
             let is_spare = server_status::is_passive(self.facts, self.overlay, &place);
-let silence = self.unanswered_spares.get(&place.id).filter(|_| is_spare && !warms);
-let is_passive = is_spare && silence.is_none();
-let text = match (health, silence) {
-(_, Some(last)) => format!(
+            let silence = self.unanswered_spares.get(&place.id);
+            let silence = silence.filter(|_| is_spare && !warms);
+            let is_passive = is_spare && silence.is_none();
+            let text = match (health, silence) {
+                (_, Some(last)) => format!(
                     "server {name} is DOWN and cannot take over: it does not answer its check ({last})"
                 ),
                 _ if is_passive => format!(
