@@ -265,8 +265,14 @@ impl<'a> Context<'a> {
         holding.until > now + change.timers.shortest_grant
     }
 
-    /// Whether `node` acknowledged a `Lease` sent within the failover timeout.
+    /// Whether `node` grants the lease. The last grant of a restarted node expires before the node
+    /// grants again, so nothing may rely on it.
     pub fn is_reachable(&self, now: Instant, node: NodeId) -> bool {
+        self.has_recent_grant(now, node) && !self.has_just_started(node)
+    }
+
+    /// Whether `node` acknowledged a `Lease` sent within the failover timeout.
+    pub fn has_recent_grant(&self, now: Instant, node: NodeId) -> bool {
         node == self.settings.me
             || self
                 .term

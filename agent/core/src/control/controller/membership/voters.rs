@@ -342,7 +342,7 @@ pub fn fault_tolerance_without(
         let live: BTreeSet<NodeId> = set
             .iter()
             .copied()
-            .filter(|n| cx.is_reachable(now, *n) && !reverted.contains(n))
+            .filter(|n| cx.has_recent_grant(now, *n) && !reverted.contains(n))
             .collect();
         // These nodes still count for the lease, but take no part in an election.
         let cannot_vote = |n: &&NodeId| cx.cannot_write(**n) || cx.has_just_started(**n);
@@ -352,7 +352,7 @@ pub fn fault_tolerance_without(
             .saturating_sub(without_vote);
         // A restarted node is critical only if there is no quorum without it.
         let mut granting = live.clone();
-        granting.retain(|n| !cx.has_just_started(*n));
+        granting.retain(|n| cx.is_reachable(now, *n));
         let has_quorum = granting.len() > set.len() / 2;
         let needed = if has_quorum { granting } else { live };
         let fault_tolerance = FaultTolerance {
@@ -372,7 +372,7 @@ pub fn fault_tolerance_without(
             },
         });
     }
-    let is_live = |n| cx.is_reachable(now, n) && !cx.has_just_started(n) && !reverted.contains(&n);
+    let is_live = |n| cx.is_reachable(now, n) && !reverted.contains(&n);
     found.map(|found| possible_owners::limit_to_owners(cx, found, is_live))
 }
 

@@ -143,6 +143,25 @@ fn restarted_node_is_unreachable_until_it_grants_the_lease() {
     assert_eq!((tolerance(&node), node.c.unreachable()), (1, [].into()));
 }
 
+/// The lease would lapse when that node's last grant expires.
+#[test]
+fn no_voter_change_makes_the_quorum_depend_on_a_restarted_node() {
+    let mut node = Node::holding();
+    node.renew(&[1, 2, 3]);
+    let may_remove_3 = |node: &Node| {
+        let rest = [n(1), n(2)].into();
+        node.c
+            .may_change_to(at(node.now), &rest, LagPolicy::IsForgiven)
+            .is_ok()
+    };
+    let lease = sent(&node.wait(EVERY)).unwrap();
+    assert!(may_remove_3(&node));
+    refuse_after_restart(&mut node, 2, lease);
+    assert!(!may_remove_3(&node));
+    node.answer(2, lease);
+    assert!(may_remove_3(&node));
+}
+
 #[test]
 fn restarted_node_is_critical_if_the_quorum_needs_it() {
     let mut node = Node::holding();
