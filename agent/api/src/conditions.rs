@@ -239,7 +239,7 @@ pub(crate) async fn watch_conditions(
         loop {
             tokio::select! {
                 biased;
-                // The state of the next round would hide the changes until then.
+                // Waiting for the next round would skip the changes in between.
                 () = &mut caught_up, if logged.is_none() => logged = Some(cx.consensus.facts()),
                 () = &mut rest => break,
             }

@@ -29,21 +29,21 @@ fn times_logged(text: &str) -> usize {
 
 #[tokio::test(start_paused = true)]
 async fn a_started_agent_logs_the_next_change_and_no_earlier_one() {
-    // A subscriber for one thread misses a line that another test's thread has reached first.
+    // The subscriber is global, because tracing disables a line for all threads if the first
+    // thread that reaches it has no subscriber.
     tracing_subscriber::fmt()
         .with_env_filter("ha_api::conditions=info")
         .with_writer(|| ThreadLog)
         .init();
     let mut cluster = TestCluster::start(3, SITE).await;
     sleep(Duration::from_secs(5)).await;
-    set_state(&cluster, "app/a", "drain").await;
-    sleep(Duration::from_secs(2)).await;
     cluster.kill(3).await;
+    set_state(&cluster, "app/a", "drain").await;
 
     cluster.start_agent(3).await;
     sleep(Duration::from_millis(700)).await;
     set_state(&cluster, "app/a", "maint").await;
     sleep(Duration::from_secs(3)).await;
     assert_eq!(times_logged("app/a is going DOWN for maintenance"), 3);
-    assert_eq!(times_logged("app/a enters drain state"), 3);
+    assert_eq!(times_logged("app/a enters drain state"), 2);
 }
