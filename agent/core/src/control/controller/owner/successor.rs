@@ -103,6 +103,10 @@ pub fn may_take_over(cx: &Context<'_>, node: NodeId) -> Result<(), TakeoverRefus
         return Err(TakeoverRefusal::Witness { name });
     }
     if !cx.raft.votes_throughout(node) && !can_receive_vote(cx, cx.newest_lease(), node) {
+        // A sole voter would give its vote to that learner, if the learner answered.
+        if cx.is_only_voter() && !cx.is_reachable(cx.newest_lease(), node) {
+            return Err(TakeoverRefusal::Unreachable { name });
+        }
         return Err(TakeoverRefusal::NotVoter { name });
     }
     check_admin_state(cx, node, &name)?;

@@ -434,6 +434,15 @@ fn a_sole_voter_hands_over_only_on_a_stable_link() {
 }
 
 #[test]
+fn a_sole_voter_refuses_an_absent_standby_as_unreachable() {
+    let mut led = Led::of(&[1], &[2]);
+    led.dies(2);
+    led.pass(1000);
+    let refusal = led.node.c.may_take_over(n(2)).unwrap_err().to_string();
+    assert!(refusal.starts_with("node-2 is unreachable"), "{refusal}");
+}
+
+#[test]
 fn a_stopping_sole_voter_hands_over_on_a_lossy_link() {
     let mut led = sole_voter_with_lossy_learner();
     led.node.feed(Event::MoveLeader {
