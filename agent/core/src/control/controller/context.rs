@@ -265,10 +265,10 @@ impl<'a> Context<'a> {
         holding.until > now + change.timers.shortest_grant
     }
 
-    /// Whether `node` grants the lease. The last grant of a restarted node expires before the node
-    /// grants again, so nothing may rely on it.
+    /// Whether `node` is this node or grants the lease. The last grant of a restarted node expires
+    /// before the node grants again, so nothing may rely on it.
     pub fn is_reachable(&self, now: Instant, node: NodeId) -> bool {
-        self.has_recent_grant(now, node) && !self.has_just_started(node)
+        node == self.settings.me || self.has_recent_grant(now, node) && !self.has_just_started(node)
     }
 
     /// Whether `node` acknowledged a `Lease` sent within the failover timeout.

@@ -172,6 +172,16 @@ fn restarted_node_is_critical_if_the_quorum_needs_it() {
 }
 
 #[test]
+fn restarted_leader_is_critical_although_it_refuses_its_own_lease() {
+    let mut node = Node::holding();
+    let lease = sent(&node.wait(EVERY)).unwrap();
+    refuse_after_restart(&mut node, 1, lease);
+    refuse_after_restart(&mut node, 2, lease);
+    let critical = node.c.fault_tolerance(at(node.now)).unwrap().critical;
+    assert_eq!(critical, [n(1), n(2)].into());
+}
+
+#[test]
 fn maintenance_never_moves_the_vip_to_another_node_in_maintenance() {
     let mut node = Node::holding();
     node.maintain(&[2, 1]);
