@@ -66,11 +66,15 @@ pub(super) fn on_status(site: &Site, node: usize, conditions: &[Condition]) {
 pub(super) fn check_alerts(site: &Site) {
     for node in site.nodes() {
         let has_agent = site.universe.is_started(node);
+        let is_owner = proxy::owner(site) == Some(node);
         let is_due = site.with(|m| {
             let is_witness = has_agent && m.machines[node].is_heard() && m.services.is_failing();
             let time = &mut m.truth.witnessed_for[node];
             *time = if is_witness { *time + TICK } else { 0 };
-            *time > ALERTED_AFTER && time.is_multiple_of(1000)
+            // A standby without source ports can neither take over nor send a message.
+            let mut troubles = m.machines[node].troubles_since(now().saturating_sub(ALERTED_AFTER));
+            let can_alert = is_owner || troubles.all(|e| e.trouble != Trouble::NoSourcePorts);
+            can_alert && *time > ALERTED_AFTER && time.is_multiple_of(1000)
         });
         if is_due && !has_alert(site) {
             let excuse = excuse_for_new_owner(site, ALERTED_AFTER)
