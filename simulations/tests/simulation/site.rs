@@ -5,12 +5,13 @@ use ha_simulations::cluster::{Run, run};
 use ha_simulations::sweep::replay;
 
 /// The faults that the fixed sweep meets rarely or never.
-const KNOWN_FAULTS: [(u64, &str); 2] = [
+const KNOWN_FAULTS: [(u64, &str); 3] = [
     (4393, "a clock that steps ahead ends a drain early"),
     (
         91_000_875,
         "a new VIP owner counts the age of a failure from its takeover",
     ),
+    (520_000_599, "a former owner retries a silent server"),
 ];
 
 /// A mark that outlasted its fault would hide the fault's return.

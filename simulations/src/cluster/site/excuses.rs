@@ -32,6 +32,7 @@ macro_rules! excuses {
 excuses! {
     EARLY_DEADLINE 1 "KNOWN FAULT: a clock that steps ahead ends a drain early",
     LATE_REPORT 1 "KNOWN FAULT: a new VIP owner counts the age of a failure from its takeover",
+    SILENT_RETRIES 1 "KNOWN FAULT: a former owner retries a silent server",
     UNRECORDED_ISOLATION 1 "exception: the last running node records no outage when it is cut off",
     UNRECORDED_WAIT 1 "exception: the history lacks a wait in which no connect has failed",
     BRIEF_AGENT 1 "exception: an agent that stops right after its start or a failure records no outage",
