@@ -220,9 +220,9 @@ impl Accepted {
         }
     }
 
-    /// This former owner is connecting to `node`, and has no probe that finds it silent.
+    /// Excuses the wait while this former owner connects to a silent `node`.
     fn excuse_retries(&self, node: usize) {
-        let is_silent = !self.site.machine(node, |m| m.is_connected());
+        let is_silent = node != self.owner && !self.site.machine(node, |m| m.is_connected());
         let Some(handover) = self.entry.host.handover().filter(|_| is_silent) else {
             return;
         };

@@ -71,7 +71,7 @@ pub(super) fn check_alerts(site: &Site) {
             let is_witness = has_agent && m.machines[node].is_heard() && m.services.is_failing();
             let time = &mut m.truth.witnessed_for[node];
             *time = if is_witness { *time + TICK } else { 0 };
-            // A standby without source ports can neither take over nor send a message.
+            // A node without source ports can neither take over nor send a message.
             let mut troubles = m.machines[node].troubles_since(now().saturating_sub(ALERTED_AFTER));
             let can_alert = is_owner || troubles.all(|e| e.trouble != Trouble::NoSourcePorts);
             can_alert && *time > ALERTED_AFTER && time.is_multiple_of(1000)
