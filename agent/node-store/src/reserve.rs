@@ -46,14 +46,15 @@ pub(super) fn flush_one_byte(dir: &Path) -> io::Result<()> {
     file.sync_data()
 }
 
-/// The bytes that the disk lacks for opening a log. A disk that does not say is given a try.
-pub(super) fn shortfall(dir: &Path) -> u64 {
-    free_space(dir).map_or(0, |free| PER_START.saturating_sub(free))
+/// The bytes that the disk lacks for storing `extra` bytes and then opening a log, or 0 if the
+/// free space is unknown.
+pub(super) fn shortfall(dir: &Path, extra: u64) -> u64 {
+    free_space(dir).map_or(0, |free| (PER_START + extra).saturating_sub(free))
 }
 
 /// Frees what this start lacks. It may succeed without, so a failure is only logged.
 pub(super) fn make_room(dir: &Path) {
-    let bytes = shortfall(dir);
+    let bytes = shortfall(dir, 0);
     if bytes == 0 {
         return;
     }

@@ -25,12 +25,13 @@ impl TrialCopy {
                 fs::remove_dir_all(entry.path())?;
             }
         }
+        // A copy that is too large fills the disk for other programs too, and deleting it may not
+        // free the space before `reserve::make_room` runs.
+        require_room(dir, tree_size(sled_dir)?)?;
         let copy = TrialCopy(dir.join(format!("{PREFIX}{}", std::process::id())));
         copy_tree(sled_dir, &copy.0)?;
-        // sled may never close a log after a failed write. The reserve is only for the original.
-        if reserve::shortfall(dir) > 0 {
-            return Err(io::ErrorKind::StorageFull.into());
-        }
+        // Another program may have taken space. sled may never close a log after a failed write.
+        require_room(dir, 0)?;
         Ok(copy)
     }
 }
@@ -39,6 +40,27 @@ impl Drop for TrialCopy {
     fn drop(&mut self) {
         fs::remove_dir_all(&self.0).ok();
     }
+}
+
+/// Fails unless `bytes` fit and leave room for opening a log. The reserve is only for the original.
+fn require_room(dir: &Path, bytes: u64) -> io::Result<()> {
+    if reserve::shortfall(dir, bytes) > 0 {
+        return Err(io::ErrorKind::StorageFull.into());
+    }
+    Ok(())
+}
+
+fn tree_size(dir: &Path) -> io::Result<u64> {
+    let mut bytes = 0;
+    for entry in fs::read_dir(dir)? {
+        let entry = entry?;
+        if entry.file_type()?.is_dir() {
+            bytes += tree_size(&entry.path())?;
+        } else {
+            bytes += fs::metadata(entry.path())?.len();
+        }
+    }
+    Ok(bytes)
 }
 
 fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {
@@ -52,4 +74,31 @@ fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {
         }
     }
     Ok(())
+}
+
+// NTFS allocates the space that `set_len` adds to a file.
+#[cfg(all(test, unix))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_that_does_not_fit_is_skipped() {
+        let dir = tempfile::tempdir().unwrap();
+        let sled_dir = dir.path().join("log");
+        let blobs = sled_dir.join("blobs");
+        fs::create_dir_all(&blobs).unwrap();
+        // One file of that size may be too large for the file system.
+        let blob_size = 64 << 30;
+        let free = ha_os::fs::free_space(dir.path()).unwrap();
+        for number in 0..free / blob_size + 2 {
+            let sparse = fs::File::create(blobs.join(number.to_string())).unwrap();
+            sparse.set_len(blob_size).unwrap();
+        }
+        // A copy that does begin fails at this name, and so cannot fill the disk of the test.
+        let taken = format!("{PREFIX}{}", std::process::id());
+        fs::create_dir(dir.path().join(taken)).unwrap();
+
+        let error = TrialCopy::of(dir.path(), &sled_dir).err().unwrap();
+        assert_eq!(error.kind(), io::ErrorKind::StorageFull, "{error}");
+    }
 }

@@ -163,15 +163,16 @@ fn the_last_server_starts_twice_on_a_full_disk() {
     std::fs::create_dir(cluster.data(1)).expect("a directory");
     let disk = Mount::over(&cluster.data(1), "size=48m,mode=700");
     cluster.init(1);
-    let wait_for_reserve = || {
+    let wait_for_reserve = |cluster: &Cluster| {
         wait::until("a complete reserve", SOON, || {
             let file = std::fs::metadata(disk.0.join("reserve")).map_err(|e| e.to_string())?;
-            (file.len() == 6 << 20)
-                .then_some(())
-                .ok_or(format!("{file:?}"))
+            if file.len() == 6 << 20 {
+                return Ok(());
+            }
+            Err(format!("{} bytes\n{}", file.len(), cluster.agent_log(1)))
         })
     };
-    wait_for_reserve();
+    wait_for_reserve(&cluster);
     cluster.wait_for_all_serving();
 
     // There is room for the start, but not for the trial copy of the log as well.
@@ -183,7 +184,7 @@ fn the_last_server_starts_twice_on_a_full_disk() {
     std::fs::remove_file(room).expect("that file");
     cluster.start_agent(1);
     drop(survivor::client(&cluster, 1));
-    wait_for_reserve();
+    wait_for_reserve(&cluster);
 
     for _ in 0..2 {
         cluster.stop_agent(1);
@@ -199,7 +200,7 @@ fn the_last_server_starts_twice_on_a_full_disk() {
     let log = cluster.agent_log(1);
     assert!(!log.contains("being written again"), "{log}");
     disk.empty();
-    wait_for_reserve();
+    wait_for_reserve(&cluster);
 }
 
 #[test]
