@@ -26,7 +26,7 @@ require_programs() {
 
 # Copies the manual into a directory. It keeps its layout, because messages and links cite pages by path.
 install_manual() {
-    install -D -m 644 -t "$1" "$root"/{README,ARCHITECTURE,CONTRIBUTING,SECURITY}.md
+    install -D -m 644 -t "$1" "$root"/{README,ARCHITECTURE,CHANGELOG,CONTRIBUTING,SECURITY}.md
     install -D -m 644 -t "$1/docs" "$root/docs/README.md"
     local section
     for section in "$root"/docs/*/; do
