@@ -1,5 +1,5 @@
 //! Collects commands, flags, defaults, allowed values and environment variables from the help.
-//! An old name counts only if the help shows it, so keep it as a `visible_alias`.
+//! A second name counts only if the help shows it, as it does for a `visible_alias`.
 
 use crate::{Items, run};
 

@@ -6,9 +6,10 @@ use std::fs;
 use ha_tests::process::Finished;
 use toml::{Table, Value};
 
-use crate::{Items, fixture, run};
+use crate::{Items, SNAPSHOT, fixture, run};
 
 const UNKNOWN_KEY: &str = "zzzzzzzzzz";
+const UNKNOWN_KEY_ERROR: &str = "found unknown key `";
 
 pub fn collect() -> Items {
     let mut items = Items::new();
@@ -50,8 +51,7 @@ impl KeySearch<'_> {
     fn visit(&mut self, path: &str, template: &str, parent_keys: &str) -> bool {
         let file = self.file;
         let error = check(file, &template.replace('@', &format!("{UNKNOWN_KEY} = 1"))).stderr;
-        // Releases up to 0.2.0 say "field".
-        if !error.contains("found unknown key `") && !error.contains("unknown field") {
+        if !error.contains(UNKNOWN_KEY_ERROR) {
             return false;
         }
         let (_, keys) = error.trim().rsplit_once(": ").unwrap();
@@ -59,7 +59,18 @@ impl KeySearch<'_> {
         if keys == parent_keys {
             return true;
         }
-        for key in keys.split(", ") {
+        let mut accepted = BTreeSet::from_iter(keys.split(", "));
+        let prefix = format!("key {file}.toml {path}");
+        let released = SNAPSHOT
+            .lines()
+            .filter_map(|item| item.strip_prefix(&prefix));
+        // The error does not list the former name of a key, which an old file can still have.
+        for key in released.filter(|key| !key.contains('.')) {
+            if !accepted.contains(key) && is_known(file, template, key) {
+                accepted.insert(key);
+            }
+        }
+        for key in accepted {
             self.items.insert(format!("key {file}.toml {path}{key}"));
             let key_in_table = (key.to_owned(), keys.to_owned());
             if self.plain_keys.contains(&key_in_table) {
@@ -75,6 +86,12 @@ impl KeySearch<'_> {
         }
         true
     }
+}
+
+/// Whether `key` can stand at the `@` of `template`, with a value of some type.
+fn is_known(file: &str, template: &str, key: &str) -> bool {
+    let text = template.replace('@', &format!("{key} = 1"));
+    !check(file, &text).stderr.contains(UNKNOWN_KEY_ERROR)
 }
 
 /// Applies a change. A change to an array of tables applies to its first table.

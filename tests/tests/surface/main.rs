@@ -1,14 +1,15 @@
-//! Checks that everything a release offered to scripts and other programs still exists.
+//! Checks that what the latest release offered to scripts and other programs still exists.
 //!
-//! The public surface is a set of one-line items. `released/` has one snapshot per release,
-//! recorded by this code from that release's binaries and sources. `docs/dev/testing.md` explains
-//! how to add one.
+//! The public surface is a set of one-line items. `released/` has the snapshot of that release,
+//! recorded by this code from its binaries and sources, and `removals.rs` lists the deliberate
+//! breaks. `docs/dev/testing.md` explains how to record the next snapshot.
 
 mod commands;
 mod config;
 mod http;
 mod json;
 mod reference;
+mod removals;
 mod rust_api;
 mod session;
 mod sources;
@@ -24,6 +25,7 @@ use ha_tests::process::{self, Finished};
 
 type Items = BTreeSet<String>;
 
+const SNAPSHOT: &str = include_str!("released/0.7.0.txt");
 const TIMEOUT: Duration = Duration::from_secs(90);
 
 #[test]
@@ -98,27 +100,25 @@ fn record_the_snapshot_of_a_release() {
     fs::write(path, lines).unwrap();
 }
 
-/// Asserts that `current` has every released item whose first word is one of `kinds`.
+/// Asserts that `current` has every released item whose first word is one of `kinds`, and none of
+/// those that are listed as removed.
 #[track_caller]
 fn assert_kept(kinds: &[&str], current: &Items) {
-    let mut missing = String::new();
+    let mut wrong = String::new();
     for kind in kinds {
-        let mut count = 0;
-        for entry in fs::read_dir(fixture("released")).unwrap() {
-            let entry = entry.unwrap();
-            let snapshot = fs::read_to_string(entry.path()).unwrap();
-            for item in snapshot.lines().filter(|item| item.starts_with(kind)) {
-                count += 1;
-                if !current.contains(item) {
-                    missing += &format!("  {}: {item}\n", entry.file_name().display());
-                }
+        let released = Vec::from_iter(SNAPSHOT.lines().filter(|item| item.starts_with(kind)));
+        assert!(!released.is_empty(), "the snapshot has no {kind} items");
+        for item in released {
+            match (current.contains(item), removals::covers(item)) {
+                (false, false) => wrong += &format!("  changed or gone: {item}\n"),
+                (true, true) => wrong += &format!("  listed as removed, but exists: {item}\n"),
+                _ => {}
             }
         }
-        assert!(count > 0, "the snapshots have no {kind} items");
     }
     assert!(
-        missing.is_empty(),
-        "These released items changed or are gone. Restore them; do not edit the snapshot.\n{missing}"
+        wrong.is_empty(),
+        "Do not edit the snapshot. Restore a missing item, or list it in removals.rs.\n{wrong}"
     );
 }
 

@@ -93,15 +93,12 @@ impl Session {
             })
     }
 
-    /// Starts a node with `NODE-0.2.toml` if the agent accepts that file, and with `NODE.toml` otherwise.
     fn start(&mut self, node: &str) {
-        let (code, _) = self.execute(&format!("ha-agent check --config {node}-0.2.toml"));
-        let suffix = if code == 0 { "-0.2" } else { "" };
         let path = |name: String| self.dir.path().join(name);
         let mut command = program("ha-agent");
         command
             .args(["run", "--config"])
-            .arg(path(format!("{node}{suffix}.toml")));
+            .arg(path(format!("{node}.toml")));
         let agent = Process::start(node, command, &path(format!("{node}.log")));
         self.agents.insert(node.to_owned(), agent);
     }
@@ -114,8 +111,8 @@ impl Session {
             }));
     }
 
-    /// Collects items only if the step has the expected result, so older releases contribute
-    /// nothing for features that they lack.
+    /// Collects items only if the step has the expected result, so that a release can be recorded
+    /// with steps for features that it lacks.
     fn step(&mut self, expected: i32, step: &str, items: &mut Items) {
         let (command, awaited) = step.split_once(" | ").unwrap_or((step, ""));
         let (code, output) = wait::until(step, TIMEOUT, || {

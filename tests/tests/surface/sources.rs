@@ -47,11 +47,6 @@ fn definitions(file: &str) -> Items {
             _ => panic!("cannot parse {statement:?}"),
         }
     }
-    // 0.2.0 renamed this field. Compiled 0.1 clients read `table`, recompiled ones the new `group`.
-    let field = |field: &str| format!("proto BindingInfo string {field}");
-    if items.contains(&field("table = 1")) && items.contains(&field("group = 9")) {
-        items.insert(field("group = 1"));
-    }
     items
 }
 
@@ -59,8 +54,7 @@ fn definitions(file: &str) -> Items {
 pub fn golden() -> Items {
     let golden = root().join("agent/format/golden");
     let mut items = Items::new();
-    // 0.1 had no golden files.
-    for version in fs::read_dir(&golden).into_iter().flatten() {
+    for version in fs::read_dir(&golden).unwrap() {
         for file in fs::read_dir(version.unwrap().path()).unwrap() {
             let path = file.unwrap().path();
             let file = path.strip_prefix(&golden).unwrap().display();

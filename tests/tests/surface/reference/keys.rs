@@ -134,16 +134,7 @@ fn structs() -> BTreeMap<String, Vec<Key>> {
     let source = read_tree(&root().join("agent/config/src"));
     let mut structs = BTreeMap::new();
     for (name, fields) in source.split("deny_unknown_fields").skip(1).map(first_type) {
-        let mut keys: Vec<Key> = Vec::new();
-        for key in fields.iter().map(Key::of) {
-            if let Some(target) = key.description.strip_prefix("Alias of ") {
-                let target = target.trim_matches(['`', '.']);
-                let original = keys.iter_mut().find(|key| key.name == target);
-                original.expect(target).aliases.push(key.name);
-            } else {
-                keys.push(key);
-            }
-        }
+        let keys = Vec::from_iter(fields.iter().map(Key::of));
         let previous = structs.insert(name.to_owned(), keys);
         assert!(previous.is_none(), "two structs are named {name}");
     }

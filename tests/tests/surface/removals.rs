@@ -1,0 +1,67 @@
+//! Lists the released items that the next release breaks on purpose.
+
+use crate::SNAPSHOT;
+
+/// The first words of the removed items, and the name by which the changelog explains the break.
+const REMOVALS: &[(&str, &str)] = &[
+    ("cli ha-cli journal", "journal"),
+    ("cli ha-cli mesh", "mesh"),
+    ("cli ha-cli same", "same"),
+    ("cli ha-cli unbind", "unbind"),
+    ("cli ha-cli user add --journal", "user add --journal"),
+    ("http GET /nodes", "/nodes"),
+    (
+        "json GET /api/v1/whereis?client=127.0.0.1 => .bindings[].group",
+        "bindings[].group",
+    ),
+    (
+        "json ha-cli whereis 127.0.0.1 => .bindings[].group",
+        "bindings[].group",
+    ),
+    ("metric ha_agent_bindings", "ha_agent_bindings"),
+    ("metric ha_agent_cut_off", "ha_agent_cut_off"),
+    ("metric ha_agent_deaths_endured", "ha_agent_deaths_endured"),
+    ("metric ha_agent_holder", "ha_agent_holder"),
+    ("proto BindingInfo string group", "BindingInfo.group"),
+    (
+        "rust fn Machine<'a>::limitation(&Self)",
+        "Machine::limitation",
+    ),
+    (
+        "rust fn ServerStatus::is_serving(&Self)",
+        "ServerStatus::is_serving",
+    ),
+    (
+        "rust fn StatusReply::current_problems(&Self)",
+        "StatusReply::current_problems",
+    ),
+    (
+        "rust fn StatusReply::other_warnings(&Self)",
+        "StatusReply::other_warnings",
+    ),
+    (
+        "rust fn StatusReply::symptoms(&Self)",
+        "StatusReply::symptoms",
+    ),
+];
+
+pub fn covers(item: &str) -> bool {
+    REMOVALS.iter().any(|(words, _)| begins_with(item, words))
+}
+
+fn begins_with(item: &str, words: &str) -> bool {
+    let rest = item.strip_prefix(words);
+    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(' '))
+}
+
+#[test]
+fn the_changelog_explains_each_removal_of_a_released_item() {
+    let changelog = include_str!("../../../CHANGELOG.md");
+    let newest = changelog.split("\n## ").nth(1).unwrap();
+    for (words, name) in REMOVALS {
+        let was_released = SNAPSHOT.lines().any(|item| begins_with(item, words));
+        assert!(was_released, "the snapshot has no item {words}");
+        let is_explained = newest.contains(&format!("`{name}`"));
+        assert!(is_explained, "the newest changelog section lacks `{name}`");
+    }
+}
