@@ -1,27 +1,36 @@
-//! Rolling upgrades from the real binaries of a release, whose `ha-cli` is used throughout.
+//! Upgrades from the real binaries of earlier releases.
 //!
-//! `HA_UPGRADE_FROM` names a release or commit to use instead of the latest release.
-//!
-//! Under traffic, the main test upgrades two of three nodes, rolls them back, and then upgrades all
-//! three. It fails on a split brain, a lost write, a lost sticky session, an alarm about a planned
-//! move, or failed connections beyond a few resets per move.
+//! Under load, the main test upgrades two of three nodes from the latest release, rolls them back,
+//! and then upgrades all three. It uses that release's `ha-cli` throughout. It fails on a cut job,
+//! a split brain, a lost write, a lost sticky session, or an alarm about a planned move.
 
-mod activation;
+mod refusals;
+mod stopped;
 mod survivor;
 
-use ha_tests::client::{Outcome, many};
-use ha_tests::cluster::{Cluster, Plan, agent_program, release_dir};
+use ha_tests::carry_over::{BOUND, Jobs, wait_for_fault_tolerance};
+use ha_tests::client::many;
+use ha_tests::cluster::{Cluster, Plan, Timing, agent_program, release_dir};
 use ha_tests::scenario::{SOON, Watched};
 use ha_tests::servers::receivers::Receivers;
 use ha_tests::system::System;
 use ha_tests::wait;
 use ha_tests::{assert_timing, require_root};
 use serde_json::Value;
-use std::collections::BTreeSet;
-use std::ops::Range;
-use std::time::Instant;
+use std::path::PathBuf;
+use std::time::Duration;
 
-const LATEST_RELEASE: &str = "0.6.0";
+const LATEST_RELEASE: &str = "0.7.0";
+/// The record version of the latest release.
+const RELEASED_VERSION: u64 = 6;
+/// The newest record version of the working tree.
+const NEWEST_VERSION: u64 = 7;
+/// A release from which no rolling upgrade is possible.
+const OLD_RELEASE: &str = "0.5.0";
+/// The record version of that release.
+const OLD_VERSION: u64 = 4;
+/// The leader waits a minute after the last node's upgrade.
+const ACTIVE_WITHIN: Duration = Duration::from_secs(120);
 /// New sticky clients per step.
 const CLIENTS: u32 = 20;
 
@@ -31,10 +40,6 @@ struct Upgrade {
     sticky: many::Map,
     /// The IDs of the join tokens that serve as acknowledged writes.
     tokens: Vec<String>,
-    /// The nodes that run the current program.
-    upgraded: BTreeSet<u8>,
-    /// When the release's agent handed the VIP over.
-    handovers_of_release: Vec<Range<Instant>>,
 }
 
 impl Upgrade {
@@ -42,50 +47,30 @@ impl Upgrade {
     fn replace(&mut self, node: u8, program: &str) {
         let step = format!("node-{node} runs {program}");
         println!("{step}");
+        wait_for_fault_tolerance(&self.run.cluster);
         self.run.phase(&step);
-        self.record_handover(|cluster| cluster.stop_agent(node));
+        self.run.cluster.stop_agent(node);
         // The node has to catch up on this write after its restart.
         self.run.served_again();
         self.write();
         self.run.cluster.start_agent_of(node, program);
-        if program == agent_program() {
-            self.upgraded.insert(node);
-        } else {
-            self.upgraded.remove(&node);
-        }
         self.run.cluster.wait_for_all_serving();
         self.run.phase(&format!("{step} and leads"));
-        self.record_handover(|cluster| cluster.make_owner(node, SOON));
+        self.run.cluster.make_owner(node, BOUND);
         self.run.served_again();
         self.write();
         self.verify();
         println!("  so far: {}", self.run.client.history());
     }
 
-    /// Runs a step that may move the VIP.
-    fn record_handover(&mut self, step: impl FnOnce(&mut Cluster)) {
-        let owner = self.run.owner();
-        let began = Instant::now();
-        step(&mut self.run.cluster);
-        if self.run.owner() != owner && !self.upgraded.contains(&owner) {
-            self.handovers_of_release.push(began..Instant::now());
-        }
-    }
-
     fn write(&mut self) {
-        let reply = json(&self.run.cluster, &["token", "create"]);
-        self.tokens
-            .push(reply["id"].as_str().expect("a token ID").to_owned());
+        self.tokens.push(create_token(&self.run.cluster));
     }
 
     /// Checks that the current leader has every earlier write and sticky session.
     fn verify(&mut self) {
         let cluster = &self.run.cluster;
-        let listed = cluster.cli_at(self.run.owner(), &["token", "list"], SOON);
-        let listed = listed.ok().expect("the token list");
-        for id in &self.tokens {
-            assert!(listed.contains(id), "token {id} is lost: {listed}");
-        }
+        assert_has_tokens(cluster, self.run.owner(), &self.tokens);
         let ask = |count| many::ask(cluster.topology().client(1), count, cluster.address(), SOON);
         if self.steps > 0 {
             many::assert_nobody_moved(&self.sticky, &ask(self.steps * CLIENTS));
@@ -95,12 +80,43 @@ impl Upgrade {
     }
 }
 
-fn initial_release() -> String {
-    std::env::var("HA_UPGRADE_FROM").unwrap_or_else(|_| LATEST_RELEASE.into())
+/// Starts three nodes of a release. All keep their votes while they are stopped.
+fn start_release(release: PathBuf) -> Cluster {
+    let mut plan = Plan::beside_others();
+    plan.release = Some(release);
+    plan.config.timing = Timing::Wan;
+    plan.config.voter_timeout = Some("0s");
+    Cluster::start(plan)
 }
 
-fn json(cluster: &Cluster, words: &[&str]) -> Value {
-    serde_json::from_str(&cluster.cli(words).expect("the command succeeds")).expect("JSON")
+fn status(cluster: &Cluster) -> Value {
+    cluster.cli_json(&["status"]).expect("the status")
+}
+
+/// Makes an acknowledged write, and returns its ID.
+fn create_token(cluster: &Cluster) -> String {
+    let reply = cluster.cli_json(&["token", "create"]).expect("a token");
+    reply["id"].as_str().expect("a token ID").to_owned()
+}
+
+#[track_caller]
+fn assert_has_tokens(cluster: &Cluster, node: u8, tokens: &[String]) {
+    let listed = cluster.cli_at(node, &["token", "list"], SOON);
+    let listed = listed.ok().expect("the token list");
+    for id in tokens {
+        assert!(listed.contains(id), "token {id} is lost: {listed}");
+    }
+}
+
+#[track_caller]
+fn wait_for_newest_version(cluster: &Cluster, node: u8, bound: Duration) {
+    let path = cluster.data(node).join("version.json");
+    wait::until(&format!("node-{node} to store the version"), bound, || {
+        let text = std::fs::read_to_string(&path).map_err(|error| error.to_string())?;
+        let stored: Value = serde_json::from_str(&text).expect("JSON");
+        let is_newest = stored["active"] == NEWEST_VERSION;
+        is_newest.then_some(()).ok_or(text)
+    });
 }
 
 fn notify_of_moves(cluster: &Cluster) -> Receivers {
@@ -109,7 +125,7 @@ fn notify_of_moves(cluster: &Cluster) -> Receivers {
     let receivers = Receivers::start(machine, dir);
     let mut config = cluster.plan.config.clone();
     config.further = format!(
-        "[[notify]]\nname = \"moves\"\nwebhook = \"http://{}:8080/\"\nevents = \"holder\"\nat_most = \"0\"\n",
+        "[[notify]]\nname = \"moves\"\nwebhook = \"http://{}:8080/\"\nevents = \"holder\"\nrate_limit = \"0\"\n",
         machine.ip()
     );
     cluster.apply(&config).expect("the channel");
@@ -132,83 +148,84 @@ fn assert_moves_are_notices(receivers: &Receivers) {
     );
 }
 
+/// Once the newest version is active, the release's agent can neither start nor join.
+fn assert_release_is_refused(cluster: &mut Cluster) {
+    let owner = wait_for_fault_tolerance(cluster);
+    let standby = cluster.other_than(owner);
+    cluster.stop_agent(standby);
+    let run = cluster.ha_agent(standby, &["run"]);
+    let refusal = run.ok().expect_err("the agent is too old");
+    let version = format!("version {NEWEST_VERSION}");
+    assert!(refusal.contains(&version), "{refusal}");
+
+    let refusal = cluster.try_join(4, owner).expect_err("it is too old");
+    let remedy = format!("install an ha-agent there that supports {version}");
+    assert!(refusal.contains(&remedy), "{refusal}");
+    cluster.start_agent_of(standby, &agent_program());
+    cluster.wait_for_all_serving();
+}
+
 #[test]
 #[ignore = "end-to-end test: use tests/run"]
-fn three_nodes_upgrade_roll_back_and_upgrade_under_traffic() {
+fn three_nodes_upgrade_roll_back_and_upgrade_without_cutting_a_job() {
     require_root!("openssl", "rsyslogd", "aiosmtpd");
-    let Some(release) = release_dir(&initial_release()) else {
+    let Some(release) = release_dir(LATEST_RELEASE) else {
         return;
     };
     let plan = Plan {
         release: Some(release),
+        nodes: 4,
         clients: 2,
-        ..Plan::default()
+        ..Plan::timed(Timing::Wan)
     };
-    let (old, new) = (plan.agent_program(), agent_program());
+    let old = plan.agent_program();
+    let new = agent_program();
     let mut upgrade = Upgrade {
         run: Watched::start(plan),
         steps: 0,
         sticky: many::Map::default(),
         tokens: Vec::new(),
-        upgraded: BTreeSet::new(),
-        handovers_of_release: Vec::new(),
     };
-    let receivers = notify_of_moves(&upgrade.run.cluster);
+    let cluster = &upgrade.run.cluster;
+    let receivers = notify_of_moves(cluster);
+    let jobs = Jobs::start(cluster.topology().client(1), cluster.address());
     upgrade.verify();
     println!("before the upgrade: {}", upgrade.run.client.history());
-    let active_version = |cluster: &Cluster| {
-        json(cluster, &["status"])["active_version"]
-            .as_u64()
-            .expect("a version")
-    };
-    let initial = active_version(&upgrade.run.cluster);
 
-    // node-1 stays on the old release, so no new record version can activate before the rollback.
-    for (node, program) in [(2, &new), (3, &new), (3, &old), (2, &old)] {
+    // One node always stays on the release, so the new version cannot activate yet.
+    let steps = [
+        (2, &new),
+        (3, &new),
+        (3, &old),
+        (2, &old),
+        (3, &new),
+        (1, &new),
+    ];
+    for (node, program) in steps {
+        let ended = jobs.count();
         upgrade.replace(node, program);
-        assert_eq!(active_version(&upgrade.run.cluster), initial);
-        if node == 3 && initial < 3 {
-            let add = ["user", "add", "bob", "--role=admin", "--web", "--generate"];
-            // The release's `ha-cli` lacks these options.
-            let cluster = &mut upgrade.run.cluster;
-            let release = cluster.plan.release.take();
-            let refusal = cluster.cli_at(2, &add, SOON).ok().unwrap_err();
-            cluster.plan.release = release;
-            assert!(
-                refusal.contains("upgrade ha-agent on every node"),
-                "{refusal}"
-            );
-        }
+        assert!(jobs.count() > ended, "no job ran during the step");
+        let status = status(&upgrade.run.cluster);
+        assert_eq!(status["active_version"], RELEASED_VERSION);
     }
-    for node in [3, 1, 2] {
-        upgrade.replace(node, &new);
+    let pending = status(&upgrade.run.cluster)["upgrade"].to_string();
+    assert!(pending.contains("upgrade node-2"), "{pending}");
+
+    upgrade.replace(2, &new);
+    for node in 1..=3 {
+        wait_for_newest_version(&upgrade.run.cluster, node, ACTIVE_WITHIN);
     }
-    wait::until("any new record version to activate", 8 * SOON, || {
-        let pending = json(&upgrade.run.cluster, &["status"])["upgrade"].clone();
-        (pending == "").then_some(()).ok_or(pending.to_string())
-    });
-    assert_eq!(active_version(&upgrade.run.cluster), activation::NEWEST);
     upgrade.write();
     upgrade.verify();
-    // Release 0.2.0 rates every move as a failover.
-    if initial > 1 {
-        assert_moves_are_notices(&receivers);
-    }
-    // `finish` fails if two nodes ever answered for the VIP.
-    let mut seen = upgrade.run.finish();
-    // Releases up to 0.5.0 can close their fence before the reset of a connection has left. Such a
-    // connection counts as reset. Later programs must send every reset.
-    if initial >= 5 {
-        upgrade.handovers_of_release.clear();
-    }
-    for handover in &upgrade.handovers_of_release {
-        for attempt in &mut seen.history.attempts {
-            let was_open = attempt.started < handover.end && handover.start < attempt.ended;
-            if was_open && attempt.outcome == Outcome::Unanswered {
-                attempt.outcome = Outcome::Reset;
-            }
-        }
-    }
-    // Each step moves the VIP at most twice.
-    seen.assert_no_connect_failed(2 * 7);
+    let status = status(&upgrade.run.cluster);
+    assert_eq!(status["active_version"], NEWEST_VERSION);
+    assert_eq!(status["upgrade"], "");
+
+    let cut = Vec::from_iter(jobs.finish().into_iter().filter_map(Result::err));
+    assert!(cut.is_empty(), "{} jobs were cut: {cut:?}", cut.len());
+    assert_moves_are_notices(&receivers);
+    assert_release_is_refused(&mut upgrade.run.cluster);
+    upgrade.verify();
+    // `finish` fails if two nodes ever answered for the VIP. Each step moves it at most twice.
+    upgrade.run.finish().assert_no_connect_failed(2 * 7);
 }

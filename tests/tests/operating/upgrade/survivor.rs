@@ -9,7 +9,7 @@ use ha_tests::survivor::{BOUND, plan};
 #[ignore = "end-to-end test: use tests/run"]
 fn no_fault_gives_two_owners_during_an_upgrade_or_after_its_rollback() {
     require_root!();
-    let Some(release) = release_dir(&super::initial_release()) else {
+    let Some(release) = release_dir(super::LATEST_RELEASE) else {
         return;
     };
     let mut cluster = Cluster::start(Plan {
