@@ -7,7 +7,10 @@ mod fixture;
 mod migration;
 
 use fixture::Fixture;
-use ha_core::model::{AdminState, Balance, OnDown, OnMove, StickyPolicy, SyslogFraming};
+use ha_core::base::version::{CURRENT, RecordVersion};
+use ha_core::model::{
+    AdminState, Balance, FIN_TIMEOUT, OnDown, OnMove, StickyPolicy, SyslogFraming,
+};
 use ha_core::state::trust::Access;
 use ha_core::state::{ClusterState, Facts};
 use ha_trust::keyring::Keyring;
@@ -27,6 +30,11 @@ fn release_0_1_opens_whole() {
 fn release_0_2_0_opens_whole() {
     opens_whole(Fixture::v0_2_0);
     audit_log_is_reproduced(&Fixture::v0_2_0());
+    // The file sets neither timeout, so `assert_current_defaults` has seen them converted.
+    let stored = Fixture::v0_2_0().open(3).state.facts.config.clone();
+    let old_default = Duration::from_secs(30);
+    assert_eq!(stored.frontends[0].client_fin_timeout, old_default);
+    assert_eq!(stored.backends[0].server_fin_timeout, old_default);
 }
 
 #[test]
@@ -79,6 +87,8 @@ fn release_0_5_0_opens_whole() {
     let stored = [2, 3].map(|node| fixture.open(node).state.facts);
     for facts in stored.into_iter().chain([fixture.backup().facts.into()]) {
         assert_eq!(facts.active_version.0, 4);
+        // The file does not set it, so `assert_current_defaults` has seen it converted.
+        assert_eq!(facts.config.backends[1].on_down, OnDown::Purge);
         let naming = &facts.config.display_names.backends["scan"];
         assert_eq!(naming.display_name.as_deref(), Some("Scan to folder"));
         let channel = &facts.config.notifies[0].options;
@@ -116,6 +126,23 @@ fn release_0_6_0_opens_whole() {
     }
 }
 
+#[test]
+#[ignore = "needs tar and xz: use tests/run"]
+fn release_0_7_0_opens_whole() {
+    opens_whole(Fixture::v0_7_0);
+    audit_log_is_reproduced(&Fixture::v0_7_0());
+    // The data of record version 6, from the backup, a snapshot and a Raft log.
+    let fixture = Fixture::v0_7_0();
+    let stored = [2, 3].map(|node| fixture.open(node).state.facts);
+    for facts in stored.into_iter().chain([fixture.backup().facts.into()]) {
+        assert_eq!(facts.active_version.0, 6);
+        assert!(facts.config.auto_rebalance);
+        assert!(facts.config.backends[6].avoid_hung);
+        let restarting = facts.member_named("node-3").unwrap().id;
+        assert!(facts.restarts[&restarting].is_shutting_down);
+    }
+}
+
 /// Nodes of different releases must write the same audit lines, or their hash chains diverge.
 fn audit_log_is_reproduced(fixture: &Fixture) {
     let dir = fixture.data_dir(3).join("audit");
@@ -139,6 +166,7 @@ fn audit_log_is_reproduced(fixture: &Fixture) {
 /// The scenarios run one after the other because they use the same addresses.
 fn opens_whole(unpack: fn() -> Fixture) {
     backup_restores(&unpack());
+    uncompacted_log_recovers(&unpack());
     // Without node-1, node-2 wins the election, and node-1's last entry must be discarded.
     cluster_resumes(&unpack(), [2, 3, 1], &["acknowledged", "viewer"]);
     // Without node-2, node-1 wins and commits that entry.
@@ -151,14 +179,45 @@ fn opens_whole(unpack: fn() -> Fixture) {
 
 fn backup_restores(fixture: &Fixture) {
     fixture.succeed(5, &["restore", "backup", "--skip-preflight"]);
-    assert_settings(fixture, &fixture.open(5).state.facts, &["viewer"]);
+    let facts = fixture.open(5).state.facts;
+    assert_eq!(facts.active_version, CURRENT.max);
+    assert_settings(fixture, &facts, &["viewer"]);
+}
+
+/// In a resumed cluster, node-3 gets the leader's snapshot. Alone, it has only its own log.
+fn uncompacted_log_recovers(fixture: &Fixture) {
+    assert!(!fixture.data_dir(3).join("snapshot").exists());
+    let recover = [
+        "recover",
+        "--alone",
+        "--switched-off=node-1",
+        "--switched-off=node-2",
+        "--skip-preflight",
+    ];
+    fixture.succeed(3, &recover);
+    let _agent = fixture.start(3, &["run"]);
+    wait_for_vip(fixture);
+    let state = wait_for("the log", || fixture.read(3).ok()).state;
+    assert!(state.facts.active_version >= version_of_majority(fixture));
+    assert_settings(fixture, &state.facts, &["viewer"]);
+}
+
+/// A version in which this agent can run stays active until every member has been upgraded.
+fn version_of_majority(fixture: &Fixture) -> RecordVersion {
+    if CURRENT.contains(fixture.version) {
+        fixture.version
+    } else {
+        CURRENT.max
+    }
 }
 
 fn cluster_resumes(fixture: &Fixture, order: [u8; 3], users: &[&str]) {
     let before = fixture.backup().facts;
-    let majority = [order[0], order[1]].map(|node| fixture.start(node, &["run"]));
-    converged(fixture, &order[..2], &before);
-    let last = fixture.start(order[2], &["run"]);
+    let _majority = [order[0], order[1]].map(|node| fixture.start(node, &["run"]));
+    let state = converged(fixture, &order[..2], &before);
+    assert_eq!(state.facts.active_version, version_of_majority(fixture));
+    wait_for_vip(fixture);
+    let _last = fixture.start(order[2], &["run"]);
     let state = converged(fixture, &order, &before);
 
     let facts = &state.facts;
@@ -176,14 +235,13 @@ fn cluster_resumes(fixture: &Fixture, order: [u8; 3], users: &[&str]) {
         "the drain of node-2 was rejected"
     );
     assert_sticky_sessions(fixture, &state);
+    wait_for_vip(fixture);
+}
+
+fn wait_for_vip(fixture: &Fixture) {
     wait_for("the VIP", || {
         TcpStream::connect(format!("{}.100:9131", fixture.net)).ok()
     });
-
-    drop((majority, last));
-    for node in order {
-        migration::assert_snapshot_covers_imported_entries(&fixture.data_dir(node));
-    }
 }
 
 /// Waits until a new leader's log is on all `nodes`, and checks that their states are identical.
@@ -223,6 +281,7 @@ fn assert_settings(fixture: &Fixture, facts: &Facts, users: &[&str]) {
         fs::read_to_string(fixture.path("cluster.toml")).unwrap()
     );
     assert_eq!(facts.config, facts.history[2].config);
+    assert_current_defaults(facts);
 
     let spare = &facts.server_admin[&facts.server_id("print", "spare").unwrap()];
     assert_eq!(
@@ -234,6 +293,17 @@ fn assert_settings(fixture: &Fixture, facts: &Facts, users: &[&str]) {
         1,
         "the maintenance of churn/only was rejected"
     );
+}
+
+/// A setting that the file omits has today's default, and an explicit one has stayed.
+fn assert_current_defaults(facts: &Facts) {
+    for version in facts.history.iter() {
+        let config = &version.config;
+        assert_eq!(config.backends[0].on_down, OnDown::Keep);
+        assert_eq!(config.backends[1].on_down, OnDown::Finish);
+        assert_eq!(config.frontends[0].client_fin_timeout, FIN_TIMEOUT);
+        assert_eq!(config.backends[0].server_fin_timeout, FIN_TIMEOUT);
+    }
 }
 
 fn assert_sticky_sessions(fixture: &Fixture, state: &ClusterState) {

@@ -1,6 +1,7 @@
 //! Unpacks a release's archive and runs the current agent on it.
 
 use ha_agent::BoxError;
+use ha_core::base::version::RecordVersion;
 use ha_format::backup::Backup;
 use ha_node::recovery::StoredState;
 use ha_node_store::SledStore;
@@ -15,34 +16,40 @@ pub struct Fixture {
     dir: tempfile::TempDir,
     /// The first three octets of the cluster's loopback addresses.
     pub net: &'static str,
+    /// The record version that was active.
+    pub version: RecordVersion,
 }
 
 impl Fixture {
     pub fn v0_1() -> Fixture {
-        Fixture::unpack("0.1", "127.31.1")
+        Fixture::unpack("0.1", "127.31.1", 1)
     }
 
     pub fn v0_2_0() -> Fixture {
-        Fixture::unpack("0.2.0", "127.31.2")
+        Fixture::unpack("0.2.0", "127.31.2", 1)
     }
 
     pub fn v0_3_0() -> Fixture {
-        Fixture::unpack("0.3.0", "127.31.3")
+        Fixture::unpack("0.3.0", "127.31.3", 2)
     }
 
     pub fn v0_4_0() -> Fixture {
-        Fixture::unpack("0.4.0", "127.31.4")
+        Fixture::unpack("0.4.0", "127.31.4", 3)
     }
 
     pub fn v0_5_0() -> Fixture {
-        Fixture::unpack("0.5.0", "127.31.5")
+        Fixture::unpack("0.5.0", "127.31.5", 4)
     }
 
     pub fn v0_6_0() -> Fixture {
-        Fixture::unpack("0.6.0", "127.31.6")
+        Fixture::unpack("0.6.0", "127.31.6", 5)
     }
 
-    fn unpack(release: &str, net: &'static str) -> Fixture {
+    pub fn v0_7_0() -> Fixture {
+        Fixture::unpack("0.7.0", "127.31.7", 6)
+    }
+
+    fn unpack(release: &str, net: &'static str, version: u32) -> Fixture {
         let dir = tempfile::tempdir().unwrap();
         let archive = format!(
             "{}/tests/fixtures/releases/{release}.tar.xz",
@@ -53,7 +60,8 @@ impl Fixture {
             .current_dir(&dir)
             .status();
         assert!(tar.unwrap().success(), "tar and xz must be installed");
-        Fixture { dir, net }
+        let version = RecordVersion(version);
+        Fixture { dir, net, version }
     }
 
     pub fn path(&self, name: &str) -> PathBuf {

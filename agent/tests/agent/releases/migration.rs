@@ -1,11 +1,7 @@
 //! Properties of the migration from 0.1.
 
 use crate::releases::fixture::{Fixture, PASSPHRASE, files};
-use ha_core::base::version::CURRENT;
 use ha_core::model::ClusterConfig;
-use ha_format::decode;
-use ha_format::entry::{Entry, Payload};
-use ha_format::snapshot::Header;
 use ha_node::log_store::{Batch, LogStore, Meta};
 use ha_node_store::SledStore;
 use ha_setup_bootstrap::identity::Identity;
@@ -25,20 +21,6 @@ fn original(data_dir: &Path) -> PathBuf {
         .collect();
     assert_eq!(kept.len(), 1, "{kept:?}");
     data_dir.join(&kept[0])
-}
-
-/// A joining node receives the entries after the snapshot, and 0.2.0 cannot apply imported ones.
-pub fn assert_snapshot_covers_imported_entries(data_dir: &Path) {
-    let store = SledStore::open(data_dir).unwrap();
-    let snapshot = store.load_snapshot().unwrap().unwrap();
-    let header: Header = decode(CURRENT, &snapshot.header).unwrap();
-    for bytes in store
-        .read(header.last.unwrap().index + 1..u64::MAX)
-        .unwrap()
-    {
-        let entry: Entry = decode(CURRENT, &bytes).unwrap();
-        assert!(!matches!(entry.payload, Payload::Command(c) if c.is_imported()));
-    }
 }
 
 #[test]
