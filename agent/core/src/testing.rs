@@ -2,9 +2,11 @@
 
 use crate::base::id::{Epoch, ServerId};
 use crate::base::time::{Instant, Timestamp};
+use crate::base::version::CURRENT;
+use crate::control::vip_check::{NEVER_OWNS_VIP, ObstacleKind, VipCheckState};
 use crate::model::check::HealthReason;
 pub use crate::model::testing::*;
-use crate::model::{AdminState, ClusterConfig};
+use crate::model::{AdminState, ClusterConfig, Timing};
 use crate::state::command::{AdminChange, AdminTarget, Command, HealthChange};
 use crate::state::stick::StickEntry;
 use crate::state::{ClusterState, Facts};
@@ -76,8 +78,35 @@ pub fn binding(server: ServerId, host: u8, at: Timestamp, expire_secs: u64) -> S
     }
 }
 
-pub fn three_members() -> ClusterState {
+/// The kind that a node reports with this `why_not`.
+pub fn obstacle_kind(why_not: &str) -> ObstacleKind {
+    let states = [
+        ("the check ", VipCheckState::Failing),
+        ("it has two faults", VipCheckState::Impaired),
+        ("the first check ", VipCheckState::Pending),
+        ("the required check ", VipCheckState::Barred),
+    ];
+    match states.iter().find(|(start, _)| why_not.starts_with(start)) {
+        Some((_, state)) => ObstacleKind::Check(*state),
+        None if why_not == NEVER_OWNS_VIP => ObstacleKind::NeverOwnsVip,
+        None => ObstacleKind::Other,
+    }
+}
+
+/// A cluster without members, at the newest record version.
+pub fn new_cluster() -> ClusterState {
     let mut state = ClusterState::default();
+    let found = Command::Found {
+        cluster_id: node(99),
+        timing: Timing::default(),
+        version: CURRENT.max,
+    };
+    apply(&mut state, found);
+    state
+}
+
+pub fn three_members() -> ClusterState {
+    let mut state = new_cluster();
     for i in 1..=3 {
         apply(&mut state, Command::AddMember(member(i)));
     }

@@ -22,7 +22,6 @@ pub use misdirection::MisdirectedClients;
 
 use crate::base::id::ServerId;
 use crate::base::time::{Timestamp, outlasting};
-use crate::base::version::RecordVersion;
 use crate::control::tickle::ClientConnection;
 use crate::model::{ClusterConfig, LocalPorts, OnMove};
 use crate::state::Facts;
@@ -31,8 +30,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-/// The first record version whose agents exchange lists.
-pub const SINCE: RecordVersion = RecordVersion(5);
 /// The kind of the event that a former owner sends to the leader.
 pub const EVENT_KIND: &str = "holder";
 /// The most connections that one move carries over. Jobs come first.
@@ -65,8 +62,6 @@ pub enum ResetCause {
     TurnedOff,
     /// A VIP is routed, so the next owner may be unable to reach the former one by MAC address.
     Routed,
-    /// The cluster writes a record version before [`SINCE`].
-    OlderRelease,
     /// The `vip` mode, the kernel or a fault of one of the two nodes prevents it.
     Node,
 }
@@ -82,8 +77,6 @@ pub fn check_cluster(facts: &Facts) -> Result<(), ResetCause> {
         Err(ResetCause::Routed)
     } else if facts.config.on_move == OnMove::Reset {
         Err(ResetCause::TurnedOff)
-    } else if facts.active_version < SINCE {
-        Err(ResetCause::OlderRelease)
     } else {
         Ok(())
     }

@@ -3,6 +3,7 @@
 //! The proxy does not terminate TLS, so clients see the servers' own certificates. A client that
 //! rejects one reports neither the server nor the remedy.
 
+use crate::base::text::listed;
 use crate::base::time::Timestamp;
 use crate::model::{CertificateRule, ClusterConfig, Frontend};
 use crate::state::placement::Placement;
@@ -53,7 +54,7 @@ pub fn problems(
         match shown.names.iter().find(covers) {
             None => found.push(format!(
                 "certificate does not cover {name} (its names: {}): reissue it with {name} as a subject alternative name",
-                listed(&shown.names)
+                name_list(&shown.names)
             )),
             Some(own) if own.starts_with("*.") && !rule.wildcard => found.push(format!(
                 "{name} is covered only by the wildcard {own}, which many devices reject: add the name to the certificate, or set wildcard = \"allow\""
@@ -73,12 +74,11 @@ fn covers(own: &str, name: &str) -> bool {
     own.eq_ignore_ascii_case(name)
 }
 
-fn listed(names: &[String]) -> String {
+fn name_list(names: &[String]) -> String {
     const SHOWN: usize = 5;
-    match names.len() {
-        0 => "none".to_owned(),
-        n if n > SHOWN => format!("{} and {} more", names[..SHOWN].join(", "), n - SHOWN),
-        _ => names.join(", "),
+    match names {
+        [] => "none".to_owned(),
+        _ => listed(names, SHOWN),
     }
 }
 
@@ -95,7 +95,7 @@ pub fn name_problem(
     let ours: Vec<IpAddr> = ours.map(|v| v.address).collect();
     let text = |all: &[IpAddr]| {
         let words: Vec<String> = all.iter().map(ToString::to_string).collect();
-        listed(&words)
+        name_list(&words)
     };
     let (name, right) = (format!("{name} (frontend {})", frontend.name), text(&ours));
     let addresses = match found {
@@ -170,7 +170,7 @@ mod tests {
         };
         assert_eq!(found(&["*.example.org"], 90, lax), Vec::<String>::new());
         let many: Vec<String> = (0..9).map(|n| format!("n{n}")).collect();
-        assert!(listed(&many).ends_with("n4 and 4 more"));
+        assert!(name_list(&many).ends_with("n4 and 4 more"));
     }
 
     #[test]

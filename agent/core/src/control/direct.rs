@@ -24,7 +24,7 @@ use serde::Serialize;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-/// A node's state in direct mode. Empty before record version 2.
+/// A node's state in direct mode.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct DirectReport {
     /// Why the node can never forward or accept packets, such as its `vip` mode, or empty. This is
@@ -39,8 +39,7 @@ pub struct DirectReport {
     /// The TCP connections of each local server, counted after `installed` was installed. A server
     /// is missing if the count failed.
     pub connections: BTreeMap<ServerId, u32>,
-    /// Why clients fail on a local server although the rules are in effect. Empty before record
-    /// version 3.
+    /// Why clients fail on a local server although the rules are in effect.
     pub faults: BTreeMap<ServerId, String>,
     /// It has been installing a table for long. Its earlier rules are in effect meanwhile.
     pub is_installing: bool,

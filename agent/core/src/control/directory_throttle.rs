@@ -24,8 +24,8 @@ const ALIASES_MAX: usize = 1024;
 struct Attempt {
     at: Instant,
     account: Digest,
-    /// The name exactly as typed. A node before 0.7 sends none.
-    spelling: Option<Digest>,
+    /// The name exactly as typed.
+    spelling: Digest,
     id: u64,
 }
 
@@ -39,13 +39,7 @@ pub struct DirectoryThrottle {
 
 impl DirectoryThrottle {
     /// Returns whether the attempt is admitted. It counts as a failure until it is withdrawn.
-    pub fn begin(
-        &mut self,
-        now: Instant,
-        account: Digest,
-        spelling: Option<Digest>,
-        id: u64,
-    ) -> bool {
+    pub fn begin(&mut self, now: Instant, account: Digest, spelling: Digest, id: u64) -> bool {
         let expired = self
             .attempts
             .partition_point(|a| now.saturating_since(a.at) >= RETENTION);
@@ -84,7 +78,7 @@ impl DirectoryThrottle {
         let mut is_earlier = self.attempts.iter().any(|a| a.id == id);
         self.attempts.retain(|a| {
             is_earlier &= a.id != id;
-            !(is_earlier && a.spelling == Some(spelling))
+            !(is_earlier && a.spelling == spelling)
         });
     }
 
@@ -114,6 +108,7 @@ mod tests {
     const START: Instant = Instant(0);
     const ALICE: Digest = Digest([1; 32]);
     const OTHER: Digest = Digest([2; 32]);
+    const TYPED: Digest = Digest([3; 32]);
 
     #[test]
     fn an_account_has_three_failures_in_the_window() {
@@ -121,15 +116,15 @@ mod tests {
         assert!(
             [1, 2, 2, 3]
                 .iter()
-                .all(|id| throttle.begin(START, ALICE, None, *id))
+                .all(|id| throttle.begin(START, ALICE, TYPED, *id))
         );
-        assert!(!throttle.begin(START, ALICE, None, 4));
+        assert!(!throttle.begin(START, ALICE, TYPED, 4));
         throttle.withdraw(ALICE, 3);
-        assert!(throttle.begin(START, ALICE, None, 5));
-        assert!(throttle.begin(START, OTHER, None, 6));
+        assert!(throttle.begin(START, ALICE, TYPED, 5));
+        assert!(throttle.begin(START, OTHER, TYPED, 6));
         throttle.link(&[ALICE, OTHER]);
-        assert!(!throttle.begin(START + WINDOW / 2, OTHER, None, 7));
-        assert!((8..11).all(|id| throttle.begin(START + WINDOW, ALICE, None, id)));
+        assert!(!throttle.begin(START + WINDOW / 2, OTHER, TYPED, 7));
+        assert!((8..11).all(|id| throttle.begin(START + WINDOW, ALICE, TYPED, id)));
     }
 
     #[test]
@@ -140,7 +135,7 @@ mod tests {
             throttle.begin(
                 START + Duration::from_secs(60 * minute),
                 ALICE,
-                None,
+                TYPED,
                 minute,
             )
         });
@@ -150,15 +145,15 @@ mod tests {
     #[test]
     fn a_flood_resets_no_count() {
         let mut throttle = DirectoryThrottle::default();
-        assert!((1..=3).all(|id| throttle.begin(START, ALICE, None, id)));
+        assert!((1..=3).all(|id| throttle.begin(START, ALICE, TYPED, id)));
         throttle.attempts.resize_with(ATTEMPTS_MAX, || Attempt {
             at: START,
             account: Digest::default(),
-            spelling: None,
+            spelling: TYPED,
             id: 0,
         });
-        assert!(!throttle.begin(START, OTHER, None, 4));
-        assert!(!throttle.begin(START, ALICE, None, 5));
-        assert!(throttle.begin(START + RETENTION, OTHER, None, 6));
+        assert!(!throttle.begin(START, OTHER, TYPED, 4));
+        assert!(!throttle.begin(START, ALICE, TYPED, 5));
+        assert!(throttle.begin(START + RETENTION, OTHER, TYPED, 6));
     }
 }

@@ -19,7 +19,6 @@
 //! ```
 
 use crate::base::time::{Instant, Timestamp, outlasting};
-use crate::base::version::RecordVersion;
 use crate::control::survivor::SegmentTiming;
 use crate::model::OnQuorumLoss;
 use crate::state::Facts;
@@ -40,8 +39,6 @@ pub const TRANSFER_CHUNK: usize = 64 << 10;
 pub const TRANSFER_TIMEOUT: Duration = Duration::from_secs(15);
 /// The longest suspension, which is that for a survivor with the longest failover timeout.
 pub const SUSPENSION_MAX: Duration = Duration::from_secs(22);
-/// The first record version whose agents all test a survivor.
-pub const SURVIVOR_FIRST_VERSION: RecordVersion = RecordVersion(5);
 
 /// A suspension outlasts the failover timeout by at least this, which covers the election.
 const ELECTION_MARGIN: Duration = Duration::from_millis(1500);
@@ -103,14 +100,12 @@ pub fn is_running(facts: &Facts) -> bool {
 /// How long the standby needs to take over as a survivor, if the drill tests that. A larger cluster
 /// needs a survivor only while it is degraded, and then no step may run.
 pub fn survivor_takeover(facts: &Facts, failover_timeout: Duration) -> Option<Duration> {
-    let is_tested = facts.members.len() == 2
-        && facts.config.on_quorum_loss == OnQuorumLoss::Serve
-        && facts.active_version >= SURVIVOR_FIRST_VERSION;
+    let is_tested = facts.members.len() == 2 && facts.config.on_quorum_loss == OnQuorumLoss::Serve;
     is_tested.then(|| takeover_time(failover_timeout))
 }
 
 fn takeover_time(failover_timeout: Duration) -> Duration {
-    let timing = SegmentTiming::at_version(failover_timeout, SURVIVOR_FIRST_VERSION);
+    let timing = SegmentTiming::of(failover_timeout);
     timing.silence + timing.survivor_wait
 }
 

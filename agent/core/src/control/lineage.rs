@@ -6,8 +6,8 @@ use crate::state::Facts;
 use std::fmt;
 use std::net::SocketAddr;
 
-/// Begins the stored reason of a node with a stale log. The reason is the only field of
-/// `identity.json` that can mark such a node without making the file unreadable for 0.2.
+/// Begins the stored reason of a node with a stale log. Nothing else in `identity.json`
+/// marks such a node, so this text must not change.
 pub const FENCED_PREFIX: &str = "this node is fenced: ";
 
 /// A node's knowledge of its cluster's recoveries.

@@ -22,7 +22,7 @@ use crate::control::failover_report::{ClaimVerdict, ClockReading};
 use crate::control::revert_guard::SegmentProbe;
 use crate::routing::view::Routes;
 use crate::state::outage_history::{
-    Evidence, FIRST_VERSION, Finding, Report, Service, ServiceState, Span, Timeline,
+    Evidence, Finding, Report, Service, ServiceState, Span, Timeline,
 };
 use claims::Claims;
 use isolation::Isolation;
@@ -129,7 +129,7 @@ impl Observer {
 
     pub fn step(&mut self, sample: &Sample) {
         let now = sample.now;
-        if sample.facts.active_version < FIRST_VERSION || Some(now.boot) < self.sampled_at {
+        if Some(now.boot) < self.sampled_at {
             return;
         }
         self.isolation.on_sample(sample.alone_since);

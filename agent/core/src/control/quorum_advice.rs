@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// What a node without quorum has learnt by asking the other members directly.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Survey {
-    /// The nodes that answered, including the asking node. A 0.2 agent sends no log summary.
+    /// The nodes that answered, including the asking node. `None` if a node has no log summary.
     pub running: BTreeMap<NodeId, Option<History>>,
     /// The nodes that report that they are fenced. Starting them does not help.
     pub fenced: BTreeSet<NodeId>,
@@ -165,7 +165,7 @@ mod tests {
     }
 
     /// `2:123@4` is node 2, whose voters 1, 2 and 3 were set at index 4. `+` separates the sets of
-    /// a joint membership. A bare number is a 0.2 agent.
+    /// a joint membership. A bare number is a node without a log summary.
     fn answer(text: &str) -> (NodeId, Option<History>) {
         let id = node(text.as_bytes()[0] - b'0');
         let log = text[1..].strip_prefix(':').map(|rest| {

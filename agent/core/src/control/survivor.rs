@@ -16,7 +16,6 @@ pub use faults::SegmentFault;
 pub use paths::{ARP_SUPPRESSION_REMEDY, PathFaults, PathTest};
 
 use crate::base::time::Instant;
-use crate::base::version::RecordVersion;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -95,30 +94,7 @@ pub struct SegmentTiming {
 }
 
 impl SegmentTiming {
-    /// The first record version in which no member has the longer lease of release 0.4.0.
-    const SHORT_WAITS_FROM: RecordVersion = RecordVersion(4);
-
-    /// The timing with the longest waits, which also outlast the lease of release 0.4.0.
     pub fn of(failover_timeout: Duration) -> Self {
-        let short = Self::with_short_waits(failover_timeout);
-        let unit = failover_timeout.max(short.round);
-        SegmentTiming {
-            silence: unit * 2,
-            leader_wait: unit * 5,
-            survivor_wait: unit * 8,
-            ..short
-        }
-    }
-
-    /// Only the waits depend on the version, so a node that misses its activation stops in time.
-    pub fn at_version(failover_timeout: Duration, active: RecordVersion) -> Self {
-        match active >= Self::SHORT_WAITS_FROM {
-            true => Self::with_short_waits(failover_timeout),
-            false => Self::of(failover_timeout),
-        }
-    }
-
-    fn with_short_waits(failover_timeout: Duration) -> Self {
         let round = failover_timeout.clamp(Duration::from_millis(250), Duration::from_millis(500));
         // Four units cover an election and the age of the last beacon. Each wait has one to spare.
         let unit = (failover_timeout.max(round) + round * 2) / 3;

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-/// The `why_not` of a server with `vip = "none"`. Releases before 0.4.0 compare this text.
+/// The `why_not` of a server with `vip = "none"`.
 pub const NEVER_OWNS_VIP: &str = "it has vip = \"none\"";
 
 /// A failed check is repeated after this time, if `fastinter` exceeds [`REPEAT_ABOVE`]. One lost
@@ -29,18 +29,6 @@ pub enum ObstacleKind {
     Disk,
 }
 
-impl ObstacleKind {
-    /// Decodes the `why_not` of record versions 1 and 2, which have no field for the kind.
-    pub fn of_older_text(why_not: &str) -> ObstacleKind {
-        let mut states = VipCheckState::ALL.into_iter();
-        match states.find(|state| why_not.starts_with(state.prefix())) {
-            Some(state) => ObstacleKind::Check(state),
-            None if why_not == NEVER_OWNS_VIP => ObstacleKind::NeverOwnsVip,
-            None => ObstacleKind::Other,
-        }
-    }
-}
-
 /// Why the checks make a node ineligible, from the weakest reason to the strongest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub enum VipCheckState {
@@ -55,9 +43,7 @@ pub enum VipCheckState {
 }
 
 impl VipCheckState {
-    const ALL: [Self; 4] = [Self::Failing, Self::Impaired, Self::Pending, Self::Barred];
-
-    /// How `why_not` begins. Releases before 0.4.0 recognise the state by it, so it must not change.
+    /// How `why_not` begins.
     const fn prefix(self) -> &'static str {
         match self {
             VipCheckState::Failing => "the check of virtual IP ",
@@ -350,12 +336,7 @@ mod tests {
     }
 
     fn state(checks: &VipChecks, is_owner: bool) -> Option<VipCheckState> {
-        let (state, why_not) = checks.obstacle(is_owner)?;
-        assert_eq!(
-            ObstacleKind::of_older_text(&why_not),
-            ObstacleKind::Check(state)
-        );
-        Some(state)
+        checks.obstacle(is_owner).map(|(state, _)| state)
     }
 
     #[test]

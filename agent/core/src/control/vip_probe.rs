@@ -31,7 +31,6 @@ pub use route::{RouteFault, RouteReport, is_probably_routed, is_route_unchecked,
 pub(crate) use schedule::UNTIL_REPORTED;
 pub use schedule::{ProbeContext, ProbeOutcome, ProbeTarget, Schedule};
 pub use segment_watch::{SegmentRound, SegmentWatch};
-pub(crate) use targets::ALL_PORTS_VERSION;
 pub use targets::{PortKind, RANGE_MAX, can_probe, ports, sample_ports, source};
 
 use crate::base::id::Epoch;
@@ -192,7 +191,7 @@ impl ProbeFailure {
     }
 }
 
-/// The part of a node's report that concerns the probe. It is empty before record version 2.
+/// The part of a node's report that concerns the probe.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct VipObservation {
     /// The epoch of the owner that the node knew at its last round of probes.
@@ -220,7 +219,7 @@ pub struct VipObservation {
     /// Present on a VIP owner in native mode.
     pub native: Option<NativeObservation>,
     pub segment: SegmentReport,
-    /// For each VIP that [`may_be_routed`]. Empty before record version 5.
+    /// For each VIP that [`may_be_routed`].
     pub routes: BTreeMap<IpAddr, RouteReport>,
 }
 

@@ -63,7 +63,7 @@ pub fn has_address_in(addresses: &[IpAddr], vips: &[VirtualIp], subnet: Network)
         .any(|own| subnet.contains(*own) && !is_vip(*own))
 }
 
-/// What a node knows about its segment. It is empty before record version 5.
+/// What a node knows about its segment.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct SegmentReport {
     /// For each VIP with a [`subnet`], whether the node has an address there or has seen the VIP

@@ -2,7 +2,6 @@
 
 use super::{Check, FIN_TIMEOUT, IDLE_TIMEOUT, KEEPALIVE, Server};
 use crate::base::network::Network;
-use crate::base::version::RecordVersion;
 use serde::Serialize;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -57,10 +56,6 @@ pub struct Backend {
     pub source: Source,
     /// `None`: the servers' certificates are not monitored.
     pub certificate: Option<CertificateRule>,
-}
-
-impl Backend {
-    pub const AVOID_HUNG_SINCE: RecordVersion = RecordVersion(6);
 }
 
 impl Default for Backend {
@@ -180,7 +175,7 @@ impl Balance {
 }
 
 /// What happens to the sessions of a server that goes down. A file without the key gets
-/// [`OnDown::default_at`], whereas `Default` is a value that every record version can store.
+/// `Finish`, whereas `Default` is a value that every record version can store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub enum OnDown {
     /// They are closed, so that clients reconnect.
@@ -206,16 +201,6 @@ pub enum OnUp {
 
 impl OnDown {
     pub const ALL: [OnDown; 3] = [OnDown::Finish, OnDown::Purge, OnDown::Keep];
-    pub const FINISH_SINCE: RecordVersion = RecordVersion(5);
-
-    /// The value of a backend whose file does not set `on_down`.
-    pub fn default_at(active: RecordVersion) -> OnDown {
-        if active >= OnDown::FINISH_SINCE {
-            OnDown::Finish
-        } else {
-            OnDown::Purge
-        }
-    }
 
     pub const fn word(self) -> &'static str {
         match self {

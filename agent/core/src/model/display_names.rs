@@ -3,7 +3,6 @@
 //! They are kept apart from the objects that they name. A node compares those objects to decide
 //! what to restart, so a new name cannot restart a listener, a check or a hook.
 
-use crate::base::version::RecordVersion;
 use serde::Serialize;
 use std::collections::BTreeMap;
 
@@ -24,8 +23,6 @@ pub struct Naming {
 }
 
 impl DisplayNames {
-    /// The first record version that can store them.
-    pub const SINCE: RecordVersion = RecordVersion(4);
     /// Their keys in `cluster.toml`.
     pub const KEYS: [&'static str; 2] = ["display_name", "port_names"];
 

@@ -5,6 +5,7 @@
 //! The proxy never forwards to an agent's port.
 
 use crate::base::id::NodeId;
+use crate::base::text::listed;
 use crate::model::{ClusterConfig, Member, PortRange, Protocol, Server};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,7 +38,7 @@ pub fn warnings(
             found.push(format!(
                 "frontend {}: its listeners include {SSH}, so clients can reach ssh on {}, and any other service there, from the VIP owner's address: list only the application's ports, or give the servers a `port`",
                 frontend.name,
-                listed(&names)
+                listed(&names, SHOWN)
             ));
         }
         let agents = nodes
@@ -49,7 +50,7 @@ pub fn warnings(
             found.push(format!(
                 "frontend {}: its listeners include {port}, where ha-agent listens on {}: client connections to that port are refused",
                 frontend.name,
-                listed(&names)
+                listed(&names, SHOWN)
             ));
         }
     }
@@ -67,14 +68,6 @@ pub fn warnings_for_members(
         Some((member.name.clone(), member.listen.port()))
     };
     warnings(config, node_of)
-}
-
-fn listed(names: &BTreeSet<&str>) -> String {
-    let first: Vec<&str> = names.iter().copied().take(SHOWN).collect();
-    match names.len().saturating_sub(SHOWN) {
-        0 => first.join(", "),
-        more => format!("{} and {more} more", first.join(", ")),
-    }
 }
 
 #[cfg(test)]

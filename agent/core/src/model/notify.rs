@@ -20,7 +20,7 @@ pub struct NotifyChannel {
     pub options: ChannelOptions,
 }
 
-/// The settings of a channel that need record version 2 or later. Each field is named after its key.
+/// The optional settings of a channel. Each field is named after its key.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct ChannelOptions {
     pub format: WebhookFormat,

@@ -1,6 +1,5 @@
 //! Raft and lease timers for each type of network.
 
-use crate::base::version::RecordVersion;
 use serde::Serialize;
 use std::time::Duration;
 
@@ -69,9 +68,6 @@ pub struct TimingSettings {
 }
 
 impl TimingSettings {
-    /// The first record version that can store `planned_timing`.
-    pub const PLANNED_SINCE: RecordVersion = RecordVersion(5);
-
     /// The settings after a user has given these values. A missing value stays, except that a
     /// failover timeout follows the timing unless it was raised above both defaults.
     #[must_use]

@@ -79,14 +79,13 @@ fn reached_at(facts: &Facts, place: Placement<'_>) -> Option<(IpAddr, Vec<PortRa
 mod tests {
     use super::*;
     use crate::model::{Role, VirtualIp};
-    use crate::state::ClusterState;
     use crate::state::command::Command;
-    use crate::testing::{apply, backend, config, frontend, member, node, server};
+    use crate::testing::{apply, backend, config, frontend, member, new_cluster, node, server};
     use std::sync::Arc;
 
     #[test]
     fn config_lists_only_server_nodes_and_reachable_servers() {
-        let mut state = ClusterState::default();
+        let mut state = new_cluster();
         let witness = crate::model::Member {
             role: Role::Witness,
             ..member(3)

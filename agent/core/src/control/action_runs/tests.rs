@@ -6,7 +6,7 @@ use crate::model::check::HealthReason;
 use crate::model::{ClusterConfig, EVERY_SERVER, ServerName, TriggerCondition};
 use crate::state::ClusterState;
 use crate::state::command::{Command, CommandResult, HealthChange, Rejection};
-use crate::testing::{backend, configure, member, node, server, vip_owner};
+use crate::testing::{backend, configure, member, new_cluster, node, server, vip_owner};
 use std::collections::BTreeSet;
 
 mod bounds;
@@ -54,7 +54,7 @@ fn triggers() -> Vec<Trigger> {
 
 fn site(triggers: Vec<Trigger>) -> Site {
     let mut site = Site {
-        state: ClusterState::default(),
+        state: new_cluster(),
         now: 1_000_000,
         runners: BTreeMap::new(),
         idempotent: false,

@@ -6,7 +6,6 @@ use super::{
 };
 use crate::base::id::NodeId;
 use crate::base::time::{Instant, Timestamp};
-use crate::base::version::RecordVersion;
 use crate::control::tickle::ClientConnection;
 use crate::model::AdminState;
 use crate::routing::gate::PAUSE_MAX;
@@ -22,8 +21,6 @@ use std::time::Duration;
 const LINGER: Duration = Duration::from_secs(1);
 /// The longest silence of a connection that a pause and the retransmission after it explain.
 const INTERRUPTION_MAX: Duration = SILENCE_MAX.saturating_mul(2);
-/// The first record version whose leaders accept the event of a former owner.
-const EVENT_SINCE: RecordVersion = RecordVersion(6);
 
 /// Why a former owner stops finishing its connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -51,8 +48,7 @@ pub enum FinishEnd {
 impl FinishEnd {
     /// The event for an end that shows a fault of the network. Its time tells it from a repetition.
     pub fn event(self, facts: &Facts, me: NodeId, at: Timestamp) -> Option<Command> {
-        let is_due = self == FinishEnd::Misdirected && facts.active_version >= EVENT_SINCE;
-        is_due.then(|| Command::Note {
+        (self == FinishEnd::Misdirected).then(|| Command::Note {
             kind: EVENT_KIND.to_owned(),
             text: format!(
                 "former VIP owner {} reset its connections at {at}, because {self}",

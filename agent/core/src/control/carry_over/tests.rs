@@ -14,10 +14,7 @@ const MAC: Mac = [2, 0, 0, 0, 0, 1];
 const HOUR_MS: u64 = 3_600_000;
 
 fn facts() -> Facts {
-    let mut facts = Facts {
-        active_version: SINCE,
-        ..Facts::default()
-    };
+    let mut facts = Facts::default();
     let config = Arc::make_mut(&mut facts.config);
     config.frontends = vec![frontend("f", "b", 9100)];
     config.virtual_ips = vec![VirtualIp {
@@ -84,11 +81,9 @@ fn end_at(ms: u64, facts: &Facts, is_job: bool) -> Option<FinishEnd> {
 }
 
 #[test]
-fn a_cluster_needs_a_proxy_the_setting_and_the_version() {
+fn a_cluster_needs_a_proxy_and_the_setting() {
     let mut facts = facts();
     assert_eq!(check_cluster(&facts), Ok(()));
-    facts.active_version = RecordVersion(4);
-    assert_eq!(check_cluster(&facts), Err(ResetCause::OlderRelease));
     Arc::make_mut(&mut facts.config).on_move = OnMove::Reset;
     assert_eq!(check_cluster(&facts), Err(ResetCause::TurnedOff));
     Arc::make_mut(&mut facts.config).virtual_ips[0]
@@ -245,20 +240,10 @@ fn the_network_gets_time_to_find_each_owner() {
 }
 
 #[test]
-fn a_misdirecting_network_is_an_event_from_version_6() {
-    for (end, version, has_event) in [
-        (FinishEnd::Misdirected, 5, false),
-        (FinishEnd::Misdirected, 6, true),
-        (FinishEnd::Done, 6, false),
-    ] {
-        let facts = Facts {
-            active_version: RecordVersion(version),
-            ..facts()
-        };
-        assert_eq!(
-            end.event(&facts, node(1), Timestamp(1)).is_some(),
-            has_event
-        );
+fn a_misdirecting_network_is_an_event() {
+    for (end, has_event) in [(FinishEnd::Misdirected, true), (FinishEnd::Done, false)] {
+        let event = end.event(&facts(), node(1), Timestamp(1));
+        assert_eq!(event.is_some(), has_event);
     }
 }
 

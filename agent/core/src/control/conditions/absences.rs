@@ -4,7 +4,6 @@ use super::{Condition, ConditionKind, Situation};
 use crate::model::Severity;
 use crate::state::command::AdminTarget;
 use crate::state::events::typed::TypedEvent;
-use crate::state::restarts::Restart;
 use crate::state::{Facts, PlanStep};
 use std::time::Duration;
 
@@ -57,8 +56,7 @@ pub(super) fn reminder(facts: &Facts, node: &str) -> Option<TypedEvent> {
     let record = facts.node_admin.get(&facts.member_named(node)?.id)?;
     let mut later = facts.events.kept().filter(|event| event.at >= record.since);
     let is_logged = later.any(|event| event.what.typed() == Some(TypedEvent::LeftOut { node }));
-    let is_due = !is_logged && facts.active_version >= Restart::FIRST_VERSION;
-    is_due.then(|| TypedEvent::LeftOut {
+    (!is_logged).then(|| TypedEvent::LeftOut {
         node: node.to_owned(),
     })
 }

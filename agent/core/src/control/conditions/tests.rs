@@ -108,7 +108,7 @@ impl Site {
     fn obstacle(&mut self, i: u8, why: &str) {
         let report = self.reports.get_mut(&node(i)).unwrap();
         (report.eligible, report.why_not) = (why.is_empty(), why.to_owned());
-        report.obstacle = crate::control::controller::ObstacleKind::of_older_text(why);
+        report.obstacle = obstacle_kind(why);
     }
 
     fn restart_tracker(&mut self) {
@@ -187,7 +187,7 @@ impl Site {
                 };
                 all.push(format!("{second} {} {}", what.kind(), note.severity.word()));
                 if let Change::Record(event) = change {
-                    self.apply(self.state.facts.record(event));
+                    self.apply(Command::Record(event));
                 }
             }
             self.now += 1;
@@ -198,10 +198,10 @@ impl Site {
     /// Moves the VIP, and returns the severities of the events about the new owner.
     fn move_vip(&mut self, from: u8, to: u8, reason: Option<HandoverReason>) -> Vec<Severity> {
         if let Some(reason) = reason {
-            self.apply(self.state.facts.record(TypedEvent::Handover {
+            self.apply(Command::Record(TypedEvent::Handover {
                 from: format!("node-{from}"),
                 to: format!("node-{to}"),
-                cause: reason.cause(crate::base::version::CURRENT.max),
+                cause: reason.cause(),
                 reason: reason.to_string(),
             }));
         }
@@ -325,8 +325,6 @@ fn planned_maintenance_is_a_notice_until_the_node_is_due_back() {
 #[test]
 fn a_server_that_gets_clients_in_its_warm_up_after_maintenance_is_announced() {
     let mut site = Site::new();
-    std::sync::Arc::make_mut(&mut site.state.facts).active_version =
-        crate::base::version::CURRENT.max;
     let server = site.state.facts.server_id("b", "s2").unwrap();
     let mut restart = health_change(server, false, "restarted");
     restart.warms = true;
@@ -543,9 +541,6 @@ fn a_witness_need_not_be_able_to_own_the_vip() {
 #[test]
 fn the_warning_about_two_failovers_ends_after_ten_minutes() {
     let mut site = Site::new();
-    std::sync::Arc::make_mut(&mut site.state.facts)
-        .active_version
-        .0 = 6;
     site.apply(vip_owner(2, 2, "elected"));
     assert!(site.run(20).is_empty());
     site.apply(vip_owner(1, 3, "elected"));
@@ -648,7 +643,7 @@ fn drill_events_are_marked_and_do_not_count_as_flapping() {
         expires,
     });
     site.health(1, false, "L4CON");
-    site.apply(site.state.facts.record(TypedEvent::Drill {
+    site.apply(Command::Record(TypedEvent::Drill {
         step: "a step".to_owned(),
     }));
     site.health(2, false, "L4CON");
@@ -670,9 +665,6 @@ fn drill_events_are_marked_and_do_not_count_as_flapping() {
 #[test]
 fn a_passive_server_has_an_alert_only_while_it_does_not_answer() {
     let mut site = Site::new();
-    std::sync::Arc::make_mut(&mut site.state.facts)
-        .active_version
-        .0 = 6;
     let mut config = site_config(check(CheckKind::Icmp));
     config.backends[0].expected_up = 2;
     site.apply(configure(config));

@@ -15,9 +15,8 @@ use crate::control::vip_probe::UNTIL_REPORTED;
 use crate::model::{Protocol, Severity};
 use crate::state::direct::any_problem;
 use crate::state::events::condition::ConditionNote;
-use crate::state::events::filter::first_version;
 use crate::state::events::rating::{open_conditions, unreported_conditions};
-use crate::state::events::typed::{FIRST_VERSION, TypedEvent};
+use crate::state::events::typed::TypedEvent;
 use crate::state::overlay::Overlay;
 use crate::state::restarts::Restart;
 use crate::state::{Facts, placement, server_status};
@@ -326,24 +325,6 @@ impl Tracker {
                     ConditionKind::VipDown if facts.survivors_possible() => {
                         seen.condition.owner == VipOwner::Failing
                             || now >= seen.since + self.vip_down_delay(facts)
-                    }
-                    ConditionKind::PortDown
-                    | ConditionKind::ExtraActive
-                    | ConditionKind::PacketLoss
-                    | ConditionKind::VipFlapping
-                    | ConditionKind::ServerHung => {
-                        facts.active_version >= first_version(key.0.word())
-                    }
-                    // An older leader would never end these.
-                    ConditionKind::ServerDown
-                    | ConditionKind::NodeStale
-                    | ConditionKind::DiskFault
-                    | ConditionKind::AdapterFault
-                    | ConditionKind::BackupFailed
-                    | ConditionKind::ChannelFailed
-                        if facts.active_version < FIRST_VERSION =>
-                    {
-                        false
                     }
                     ConditionKind::ServerDown => severity > Severity::Notice && is_down(&key.1),
                     _ => true,

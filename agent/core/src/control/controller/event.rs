@@ -119,34 +119,31 @@ pub struct NodeReport {
     pub disk: String,
     /// Its disk is full, failed or stalled, so that it may be unable to vote or to store an entry.
     pub cannot_write: bool,
-    /// `None` before record version 3.
     pub timers: Option<TimersReport>,
     /// Why it cannot rely on the segment of the VIPs, while survivors are possible.
     pub segment_fault: Option<SegmentFault>,
-    /// What its tests as a standby have found. Empty before record version 5.
+    /// What its tests as a standby have found.
     pub paths: PathFaults,
     /// Why it drops frames in packet mode, or empty.
     pub adapter: String,
     pub application: ApplicationPhase,
-    /// What it knows of its local servers that have a `warmup`. Empty before record version 4.
+    /// What it knows of its local servers that have a `warmup`.
     pub warmth: BTreeMap<ServerId, Warmth>,
-    /// The results of its own probes, while it is a survivor. Empty before record version 4.
+    /// The results of its own probes, while it is a survivor.
     pub verdicts: BTreeMap<ServerId, SurvivorVerdict>,
-    /// Its agent has begun a clean stop. False before record version 4.
+    /// Its agent has begun a clean stop.
     pub is_stopping: bool,
-    /// Its only obstacle is that it cannot open connections. The open ones still work. False before
-    /// record version 5.
+    /// Its only obstacle is that it cannot open connections. The open ones still work.
     pub lacks_sockets: bool,
-    /// The forwarded ports of its servers that have lost their listener. Empty before record version 5.
+    /// The forwarded ports of its servers that have lost their listener.
     pub closed_ports: ClosedPorts,
-    /// Its `vip` mode can carry connections over a move, and its proxy and network work. False before
-    /// record version 5.
+    /// Its `vip` mode can carry connections over a move, and its proxy and network work.
     pub can_carry_over: bool,
-    /// Whether an outer balancer polls it. Off before record version 5.
+    /// Whether an outer balancer polls it.
     pub owner_probe: Polling,
-    /// Its machine is about to shut down. False before record version 6.
+    /// Its machine is about to shut down.
     pub is_shutting_down: bool,
-    /// Its flushes are slow enough to delay an election. Not sent before record version 6.
+    /// Its flushes are slow enough to delay an election.
     pub has_slow_disk: bool,
 }
 

@@ -171,14 +171,12 @@ impl Controller {
         {
             return;
         }
-        actions.push(Action::Propose(self.inputs.facts.record(
-            TypedEvent::Handover {
-                from: self.inputs.facts.node_name(self.inputs.settings.me),
-                to: self.inputs.facts.node_name(to),
-                cause: reason.cause(self.inputs.facts.active_version),
-                reason: reason.to_string(),
-            },
-        )));
+        actions.push(Action::Propose(Command::Record(TypedEvent::Handover {
+            from: self.inputs.facts.node_name(self.inputs.settings.me),
+            to: self.inputs.facts.node_name(to),
+            cause: reason.cause(),
+            reason: reason.to_string(),
+        })));
         self.leaders.on_handover(now, self.inputs.raft.term);
         if matches!(reason, HandoverReason::Shortage(_)) {
             self.leaders.on_shortage_handover(now);

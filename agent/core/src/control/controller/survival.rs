@@ -11,7 +11,7 @@ use super::{Action, DropReason};
 use crate::base::id::{Epoch, NodeId};
 use crate::base::network::Network;
 use crate::base::time::Instant;
-use crate::base::version::RecordVersion;
+use crate::base::version::CURRENT;
 use crate::control::lease::LeaseGrants;
 use crate::control::lineage::StaleReason;
 use crate::control::survivor::{
@@ -29,10 +29,6 @@ use std::time::Duration;
 const SERVERS_MAX: usize = 32;
 /// The least time between two replies to beacons, however many arrive.
 const REPLY_GAP: Duration = Duration::from_millis(50);
-/// The first record version in which every member lets a candidate finish its wait.
-const PRESERVES_WAITS_FROM: RecordVersion = RecordVersion(5);
-/// The first record version in which every member reads the beacons for a single node.
-const TELLS_FROM: RecordVersion = RecordVersion(6);
 
 #[derive(Debug, Default)]
 pub(super) struct Survival {
@@ -174,21 +170,18 @@ impl Survival {
         let settings = inputs
             .facts
             .timing_settings(inputs.settings.failover_timeout);
-        let timing = takes_part.then(|| {
-            SegmentTiming::at_version(settings.failover_timeout, inputs.facts.active_version)
-        });
+        let timing = takes_part.then(|| SegmentTiming::of(settings.failover_timeout));
         if let Some((arbiter, timing)) = self.arbiter.as_mut().zip(timing)
             && arbiter.timing.lease == timing.lease
         {
-            // Shorter waits must not interrupt a survivor.
+            // A change of the timeout that keeps the lease must not interrupt a survivor.
             arbiter.timing = timing;
         } else {
             self.arbiter =
                 timing.map(|timing| Arbiter::new(now, timing, ownership.holding().is_some()));
         }
         if let Some(arbiter) = &mut self.arbiter {
-            let is_active = inputs.facts.active_version >= PRESERVES_WAITS_FROM;
-            arbiter.preserve_waits(now, is_active && !is_only_server(inputs));
+            arbiter.preserve_waits(now, !is_only_server(inputs));
             arbiter
                 .stale_replies
                 .set_other_servers(other_servers(inputs));
@@ -286,8 +279,12 @@ impl Survival {
 
     /// A full disk is no obstacle, because a survivor writes nothing. A survivor that runs out of
     /// sockets keeps the VIP for its open sessions.
+    ///
+    /// Data below the supported record versions must first be rebased by a quorum. Until then, the
+    /// other members may run an agent that follows other rules on the segment.
     fn may_survive(&self, inputs: &Inputs, ownership: &Ownership) -> bool {
         inputs.facts.config.on_quorum_loss == OnQuorumLoss::Serve
+            && inputs.facts.active_version >= CURRENT.min
             && self.superseded_at != Some(inputs.raft.committed)
             && ownership.is_claim_permitted()
             && (inputs.own.eligible
@@ -372,7 +369,7 @@ impl Survival {
         };
         if arbiter.asks_to_resume(now) {
             for to in other_servers(inputs) {
-                actions.extend(self.tell(inputs, to, BeaconKind::Resuming, now));
+                actions.push(self.tell(inputs, to, BeaconKind::Resuming, now));
             }
         }
         if round.announced == Some(SegmentRole::Ready) && !self.is_unconfirmed {
@@ -466,7 +463,7 @@ impl Survival {
             Some(Reaction::Reply) if has_lease => self.reply(now, own, actions),
             // A candidate's beacon also arrives on the segment, and one reply is enough.
             Some(Reaction::Tell(kind)) if on_segment.is_none() => {
-                actions.extend(self.tell(inputs, other.node, kind, other.stamp))
+                actions.push(self.tell(inputs, other.node, kind, other.stamp))
             }
             // The first release may have been lost.
             reaction if other.kind == BeaconKind::Role(SegmentRole::Ready) => {
@@ -559,15 +556,9 @@ impl Survival {
             .then(|| self.beacon(inputs, BeaconKind::ReleasedTo(to.node), to.stamp))
     }
 
-    fn tell(
-        &self,
-        inputs: &Inputs,
-        to: NodeId,
-        kind: BeaconKind,
-        stamp: Instant,
-    ) -> Option<Action> {
+    fn tell(&self, inputs: &Inputs, to: NodeId, kind: BeaconKind, stamp: Instant) -> Action {
         let beacon = self.beacon(inputs, kind, stamp);
-        (inputs.facts.active_version >= TELLS_FROM).then_some(Action::SendBeaconTo { to, beacon })
+        Action::SendBeaconTo { to, beacon }
     }
 
     fn reply(&mut self, now: Instant, beacon: VipBeacon, actions: &mut Vec<Action>) {

@@ -3,7 +3,7 @@
 use super::probes::Probes;
 use super::{DirectProbe, DirectReport, bounded_text};
 use crate::base::id::{NodeId, ServerId};
-use crate::control::vip_probe::{ALL_PORTS_VERSION, sample_ports};
+use crate::control::vip_probe::sample_ports;
 use crate::model::OnUp;
 use crate::routing::balance::open_to_new_clients;
 use crate::routing::view::{BackendView, ClientKind, Routes, ServerView, Target};
@@ -93,7 +93,6 @@ impl Evidence<'_, '_> {
     /// The probes of the receive-only servers, and of the servers on other nodes.
     pub(super) fn probes(&self, backends: &[DirectBackend]) -> BTreeMap<ServerId, DirectProbe> {
         let (table, mut probes) = (&self.facts.direct, BTreeMap::new());
-        let probes_agents = self.probe_vip && self.facts.active_version >= ALL_PORTS_VERSION;
         for backend in backends {
             let probe = |address, links, targets| DirectProbe {
                 address,
@@ -114,7 +113,7 @@ impl Evidence<'_, '_> {
                 {
                     let targets = match self.working_report(entry) {
                         None => backend.first_ports(),
-                        Some(_) if probes_agents && entry.phase == Phase::Active => {
+                        Some(_) if self.probe_vip && entry.phase == Phase::Active => {
                             backend.all_ports()
                         }
                         Some(_) => Vec::new(),

@@ -61,8 +61,6 @@ impl Cluster {
             probed: Vec::new(),
             now: 0,
         };
-        std::sync::Arc::make_mut(&mut cluster.state.facts).active_version =
-            crate::base::version::CURRENT.max;
         cluster.apply(configure(config));
         cluster
     }

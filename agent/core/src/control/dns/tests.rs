@@ -5,7 +5,7 @@ mod trials;
 use super::*;
 use crate::state::command::Command;
 use crate::state::{ClusterState, placement};
-use crate::testing::{apply, backend, config, configure, server};
+use crate::testing::{apply, backend, config, configure, new_cluster, server};
 use std::collections::BTreeSet;
 
 const NAME: &str = "print01.example.org";
@@ -33,7 +33,7 @@ fn named(names: &[String]) -> ClusterState {
         routing: Default::default(),
         floating: Default::default(),
     }];
-    let mut state = ClusterState::default();
+    let mut state = new_cluster();
     apply(&mut state, configure(config));
     state
 }

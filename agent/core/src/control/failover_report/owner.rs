@@ -40,8 +40,6 @@ pub struct OwnerChange<'a> {
     pub accounts: &'a [NodeObservations],
     pub lease: Duration,
     pub lease_every: Duration,
-    /// This node's estimate of [`ObservationKind::PassedOn`], which agents up to 0.6.0 do not send.
-    pub passed_on: u32,
 }
 
 /// An observation and its observer.

@@ -234,10 +234,7 @@ impl Recorder {
 
     fn follow_survival(&mut self, now: Instant, actions: &[Action], controller: &Controller) {
         let pause = now.saturating_since(std::mem::replace(&mut self.last_step, now));
-        let timing = SegmentTiming::at_version(
-            controller.failover_timeout(),
-            controller.facts().active_version,
-        );
+        let timing = SegmentTiming::of(controller.failover_timeout());
         if pause > timing.survivor_wait || controller.segment_fault(now).is_some() {
             self.last_owner.on_gap();
         }

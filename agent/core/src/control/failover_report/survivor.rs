@@ -234,7 +234,7 @@ impl Takeovers {
         let is_complete =
             oldest.verdict == ClaimVerdict::Confirmed && takeover.next_report_at.is_some();
         let is_due = is_complete || now >= self.alone_at + NEXT_REPORT_WITHIN;
-        (is_due && facts.active_version >= SurvivorTakeover::FIRST_VERSION).then_some(takeover)
+        is_due.then_some(takeover)
     }
 
     /// The `stored` reports as they will be once they have this node's takeovers.

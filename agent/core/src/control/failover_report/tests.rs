@@ -43,14 +43,6 @@ fn timeline_of(accounts: &[NodeObservations]) -> FailoverTimeline {
 }
 
 fn timeline_with(frontends: Vec<Frontend>, accounts: &[NodeObservations]) -> FailoverTimeline {
-    timeline_passing_on(0, frontends, accounts)
-}
-
-fn timeline_passing_on(
-    passed_on: u32,
-    frontends: Vec<Frontend>,
-    accounts: &[NodeObservations],
-) -> FailoverTimeline {
     let mut facts = Arc::unwrap_or_clone(three_members().facts);
     Arc::make_mut(&mut facts.config).frontends = frontends;
     let change = OwnerChange {
@@ -62,7 +54,6 @@ fn timeline_passing_on(
         accounts,
         lease: Duration::from_millis(240),
         lease_every: Duration::from_millis(48),
-        passed_on,
     };
     let now = ClockReading {
         boot: ms(3000),
@@ -294,20 +285,16 @@ fn only_the_end_of_this_ownership_counts_for_the_lost_sessions() {
 }
 
 #[test]
-fn passed_sessions_are_subtracted_once_for_an_owner_of_any_version() {
+fn passed_sessions_are_not_lost() {
     let release = ObservationKind::Releasing {
         why: DropReason::Handover,
         sessions: 10,
         to: None,
     };
-    let older = vec![(280, release)];
-    let current = vec![(280, ObservationKind::PassedOn(4)), (280, release)];
-    for (seen, lost) in [(older, 7), (current, 6)] {
-        let [second, third] = taken_over(-15);
-        let accounts = [second, third, account(1, &seen)];
-        let timeline = timeline_passing_on(3, vec![frontend("f", "b", 80)], &accounts);
-        assert_eq!(timeline.sessions, Some(lost));
-    }
+    let seen = [(280, ObservationKind::PassedOn(4)), (280, release)];
+    let [second, third] = taken_over(-15);
+    let timeline = timeline_of(&[second, third, account(1, &seen)]);
+    assert_eq!(timeline.sessions, Some(6));
 }
 
 #[test]

@@ -6,7 +6,9 @@ use crate::model::ClusterConfig;
 use crate::model::check::HealthReason;
 use crate::state::hooks::HookTurn;
 use crate::state::{ClusterState, NewGeneration};
-use crate::testing::{apply_at, backend, configure, health_change, member, node, server};
+use crate::testing::{
+    apply_at, backend, configure, health_change, member, new_cluster, node, server,
+};
 
 const WAIT: Duration = Duration::from_secs(300);
 
@@ -19,7 +21,7 @@ struct Round {
 /// Nodes 1 to 3 have the Spooler Controller label, and nodes 1 and 2 the Management Server label.
 fn round() -> Round {
     let mut round = Round {
-        state: ClusterState::default(),
+        state: new_cluster(),
         now: 1000,
         reported: BTreeMap::new(),
     };
@@ -129,7 +131,7 @@ impl Round {
             now,
         };
         generation.prepare(&mut facts);
-        self.state = ClusterState::default();
+        self.state = new_cluster();
         self.apply(match from_backup {
             true => Command::Restore { facts, member },
             false => Command::Recover { facts, was, member },

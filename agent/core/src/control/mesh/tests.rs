@@ -7,7 +7,7 @@ use crate::model::DigestSource;
 use crate::state::ClusterState;
 use crate::state::command::Command;
 use crate::state::labels::NodeLabels;
-use crate::testing::{apply_at, config, configure, member, node};
+use crate::testing::{apply_at, config, configure, member, new_cluster, node};
 use std::time::Duration;
 
 const PORTS: [u16; 2] = [7200, 6000];
@@ -38,7 +38,7 @@ fn same() -> ConsistencyCheck {
 /// Nodes 1 to 3 have the label and node 4 does not. All paths work and all digests match.
 fn site() -> Site {
     let mut site = Site {
-        state: ClusterState::default(),
+        state: new_cluster(),
         reported: BTreeMap::new(),
     };
     for i in 1..=4 {
@@ -97,7 +97,7 @@ impl Site {
         for (kind, found) in kinds.into_iter().zip([ways, copies]) {
             for event in new_events(&self.state.facts, kind, &found) {
                 all.push(event.display());
-                self.apply(self.state.facts.record(event));
+                self.apply(Command::Record(event));
             }
         }
         all

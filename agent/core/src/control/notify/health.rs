@@ -54,7 +54,7 @@ impl HealthKeeper {
         is_idle: bool,
         m: &NotifyContext<'_>,
     ) -> Option<NotifyAction> {
-        if !m.leads || m.facts.active_version < ChannelHealth::SINCE {
+        if !m.leads {
             *self = HealthKeeper::default();
             return None;
         }

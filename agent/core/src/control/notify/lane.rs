@@ -108,7 +108,7 @@ impl<'a> LaneView<'a> {
                     .is_some_and(|c| last_urgent.get(&c.key()) > Some(&r.event.seq))
             };
             let belongs = match lane {
-                // Release 0.2.0 sends failovers in the usual lane.
+                // In the stored cursors of release 0.2.0, only the usual lane has passed a sent failover.
                 Lane::Urgent => is_urgent(r) && !(r.is_failover() && r.event.seq <= usual),
                 Lane::Usual => !is_urgent(r) && !is_superseded(),
             };

@@ -148,7 +148,7 @@ impl Ledger {
         self.unsaved = Some(bounded(alerts));
     }
 
-    /// The proposal that stores the alerts. Until an upgrade is complete, they stay in memory.
+    /// The proposal that stores the alerts.
     pub(super) fn step(
         &mut self,
         notify: &NotifyChannel,
@@ -158,9 +158,6 @@ impl Ledger {
         let was = cursor(notify, Lane::Usual, m)?;
         self.unsaved
             .take_if(|alerts| !m.leads || *alerts == was.alerts);
-        if m.facts.active_version < SentAlert::SINCE {
-            return None;
-        }
         let alerts = self.unsaved.clone()?;
         Some(NotifyAction::Propose(NotifyStep {
             notify: notify.name.clone(),

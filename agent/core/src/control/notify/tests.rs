@@ -8,7 +8,7 @@ use super::*;
 use crate::model::{ClusterConfig, Destination, EventFilter, Rate, TimeWindow, Transport};
 use crate::state::ClusterState;
 use crate::state::command::Command;
-use crate::testing::{config, configure, member, node};
+use crate::testing::{config, configure, member, new_cluster, node};
 
 const HOUR: u64 = 3600;
 /// Midnight in UTC, in seconds.
@@ -53,7 +53,7 @@ fn per_hour(count: u32) -> NotifyChannel {
 impl World {
     fn new(notifies: Vec<NotifyChannel>) -> World {
         let mut world = World {
-            state: ClusterState::default(),
+            state: new_cluster(),
             nodes: [Notifier::default(), Notifier::default()],
             leader: 0,
             tests: 0,

@@ -188,7 +188,7 @@ impl Sample {
         let fails_since = availability.since().or(shortage_since);
         ServiceSample {
             service: Service::new(&spec.name, false),
-            state: planned::out_of_service(&self.facts, routes, frontend)
+            state: planned::out_of_service(routes, frontend)
                 .unwrap_or_else(|| recorded(&availability)),
             fails_since: fails_since.map(|since| since.max(earliest)),
             last_gap: last_gap.map(|gap| gap.start.max(earliest)..gap.end),

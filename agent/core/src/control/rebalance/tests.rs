@@ -338,7 +338,6 @@ fn a_group_decides_the_member() {
 #[test]
 fn a_warming_server_keeps_its_share_until_it_is_ready() {
     let mut site = Site::new([9, 0, 0], |_| {});
-    std::sync::Arc::make_mut(&mut site.state.facts).active_version = Rebalancing::FIRST_VERSION;
     let id = site.id("a", 3);
     (site.overlay.health, site.overlay.warming) = ([(id, false)].into(), [id].into());
     assert_eq!((site.rebalance(), site.end()), ([6, 3, 0], None));

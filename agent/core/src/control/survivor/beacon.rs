@@ -26,8 +26,8 @@ pub enum BeaconKind {
     ReleasedTo(NodeId),
     /// This node was removed from the cluster.
     Removed(NodeId),
-    /// The sender has paused sessions, and asks to claim first. This and the next two kinds exist
-    /// from record version 6, and use only the peer port, because switches limit ARP frames.
+    /// The sender has paused sessions, and asks to claim first. This and the next two kinds use
+    /// only the peer port, because switches limit ARP frames.
     Resuming,
     /// The sender does not answer, and has restarted its wait in favour of this node.
     CededTo(NodeId),
@@ -48,10 +48,8 @@ pub struct VipBeacon {
     /// The sender's clock. A reply to one node repeats the value of the beacon that caused it.
     pub stamp: Instant,
     /// A ready leader asks a survivor to keep serving, because it hopes to hand the leadership over.
-    /// Release 0.4.0 neither sends nor reads this.
     pub offers_leadership: bool,
-    /// A candidate asks returning nodes to let it finish its wait. Release 0.5.0 neither sends nor
-    /// reads this.
+    /// A candidate asks returning nodes to let it finish its wait.
     pub expects_to_claim: bool,
 }
 
@@ -102,6 +100,7 @@ impl VipBeacon {
         let node = |at: usize| NodeId::from_slice(bytes.get(at..at + 16)?);
         let number = |at: usize| Some(u64::from_be_bytes(*bytes.get(at..)?.first_chunk()?));
         let [kind, is_confirmed] = *bytes.first_chunk()?;
+        let [offers_leadership, expects_to_claim] = *bytes.get(58..)?.first_chunk()?;
         Some(VipBeacon {
             node: node(2)?,
             kind: match kind {
@@ -121,8 +120,8 @@ impl VipBeacon {
             log: number(42)?,
             is_confirmed: is_confirmed == 1,
             stamp: Instant(number(50)?),
-            offers_leadership: bytes.get(58) == Some(&1),
-            expects_to_claim: bytes.get(59) == Some(&1),
+            offers_leadership: offers_leadership == 1,
+            expects_to_claim: expects_to_claim == 1,
         })
     }
 }
@@ -160,9 +159,7 @@ mod tests {
                 [number, 2, 3, 4]
             );
             assert_eq!(VipBeacon::from_bytes(&bytes), Some(beacon));
-            let released = VipBeacon::from_bytes(&bytes[..58]).unwrap();
-            assert!(!released.offers_leadership && !released.expects_to_claim);
-            assert!((0..58).all(|end| VipBeacon::from_bytes(&bytes[..end]).is_none()));
+            assert!((0..bytes.len()).all(|end| VipBeacon::from_bytes(&bytes[..end]).is_none()));
         }
     }
 }

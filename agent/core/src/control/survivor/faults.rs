@@ -14,8 +14,6 @@ pub enum SegmentFault {
     NoHost,
     NoBeacon,
     ForeignAnswer,
-    /// Only release 0.4.0 reports this.
-    Contested,
 }
 
 impl fmt::Display for SegmentFault {
@@ -24,7 +22,6 @@ impl fmt::Display for SegmentFault {
             Self::NoHost => "neither a gateway nor another host answers it on the VIP's network. Check its network connection, or set `gateway` in its agent.toml. If `gateway` is set, the node can own the VIP only while that host answers",
             Self::NoBeacon => "it does not receive the VIP owner's beacons. Check its VLAN, and the port isolation, ARP inspection and ARP suppression of the switch. With ARP suppression, two servers need a witness and on_quorum_loss = \"stop\"",
             Self::ForeignAnswer => "something that sends no beacons answers for the VIP. If the switch has ARP suppression, turn that off, or use a witness and on_quorum_loss = \"stop\". Otherwise check for an IP address conflict and ARP inspection",
-            Self::Contested => "it released the VIP because the gateway keeps sending the VIP's packets to another machine. Check the port isolation of the switch",
         })
     }
 }

@@ -12,7 +12,6 @@ use super::{
 use crate::base::id::{Epoch, NodeId};
 use crate::base::network::Network;
 use crate::base::time::Instant;
-use crate::base::version::RecordVersion;
 use crate::control::vip_segment::has_left_subnet;
 use crate::model::Member;
 use crate::model::native::REACHABLE_WITHIN;
@@ -21,8 +20,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-/// Older agents would forward a probe to the application.
-const FIRST_VERSION: RecordVersion = RecordVersion(2);
 const ROUND_INTERVAL: Duration = Duration::from_secs(3);
 /// The interval between rounds while a port fails.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -183,7 +180,7 @@ impl Schedule {
     pub fn is_due(&self, now: Instant, facts: &Facts) -> bool {
         // The tolerance keeps a poll that is slightly early from delaying the round.
         let is_time = now + RETRY_INTERVAL / 4 >= self.next_round;
-        facts.active_version >= FIRST_VERSION && (is_time || owner(facts) != self.owner)
+        is_time || owner(facts) != self.owner
     }
 
     /// Begins a round and returns its probes.

@@ -3,15 +3,12 @@
 use super::{ClientPath, ProbeFailure, ProbeFault, UNTIL_REPORTED};
 use crate::base::id::NodeId;
 use crate::base::time::{Instant, outlasting};
-use crate::base::version::RecordVersion;
 use crate::control::vip_segment::{SegmentReport, has_address_in, is_listed_in, subnet};
 use crate::state::Facts;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
-/// Before this version, the leader would have only its own report.
-const FIRST_VERSION: RecordVersion = RecordVersion(5);
 /// A running member counts as unheard after this many unanswered requests in a row, which must
 /// also span [`STEADY_FOR`].
 const MISSES_MAX: u32 = 4;
@@ -71,9 +68,6 @@ impl SegmentWatch {
     }
 
     pub fn update(&mut self, now: Instant, facts: &Facts, round: &SegmentRound<'_>) {
-        if facts.active_version < FIRST_VERSION {
-            return;
-        }
         self.report.lacks_beacons = round.heard.is_none();
         if !self.needs_segment {
             return;

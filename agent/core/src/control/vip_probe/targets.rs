@@ -3,7 +3,6 @@
 use super::VipObservation;
 use crate::base::id::NodeId;
 use crate::base::network::Network;
-use crate::base::version::RecordVersion;
 use crate::model::{Frontend, LocalPorts, Member, PortRange, Protocol, VirtualIp};
 use crate::state::Facts;
 use std::collections::BTreeMap;
@@ -11,9 +10,6 @@ use std::net::{IpAddr, SocketAddr};
 
 /// Only the first and the last port of a longer range are probed.
 pub const RANGE_MAX: u16 = 16;
-
-/// An older VIP owner would take the probe of a direct port for a client.
-pub(crate) const ALL_PORTS_VERSION: RecordVersion = RecordVersion(3);
 
 /// What answers on a port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -100,7 +96,6 @@ pub fn ports(facts: &Facts, member: &Member, vip: &VirtualIp) -> BTreeMap<u16, P
             ports.extend(sample_ports(range).into_iter().map(|port| (port, kind)));
         }
     }
-    ports.retain(|_, kind| *kind == PortKind::Proxied || facts.active_version >= ALL_PORTS_VERSION);
     ports
 }
 

@@ -1,7 +1,6 @@
 //! Tests of the probe schedule and of the message.
 
 use super::*;
-use crate::base::version::RecordVersion;
 use crate::model::{PortRange, Protocol, VirtualIp};
 use crate::state::{Facts, OwnerRecord};
 use crate::testing::{at_ms, config, frontend, node, three_members};
@@ -43,7 +42,7 @@ impl Standby {
         }];
         config.frontends = (5000..5010).map(|p| frontend("f", "b", p)).collect();
         let mut facts = Facts::clone(&three_members().facts);
-        (facts.config, facts.active_version) = (Arc::new(config), RecordVersion(2));
+        facts.config = Arc::new(config);
         let mut standby = Standby {
             schedule: Schedule::new(node(2), true, true),
             facts,
@@ -116,14 +115,6 @@ fn a_blocked_port_is_reported_and_withdrawn_in_time() {
         standby.run(1, reached);
         assert_eq!(standby.failures(), []);
     }
-}
-
-#[test]
-fn nothing_is_probed_or_reported_at_record_version_1() {
-    let mut standby = Standby::new("10.0.0.100");
-    standby.facts.active_version = RecordVersion(1);
-    assert_eq!(standby.run(30, reached), []);
-    assert_eq!(standby.schedule.observation(), VipObservation::default());
 }
 
 #[test]
@@ -285,12 +276,6 @@ fn a_local_port_that_has_never_passed_is_reported_as_such() {
     };
     config.virtual_ips[0].floating.local_ports =
         LocalPorts::Listed(vec![PortRange::tcp(21), range]);
-    assert_eq!(
-        standby.run(10, |_| REFUSED),
-        [],
-        "an older owner is not probed"
-    );
-    standby.facts.active_version = RecordVersion(3);
     let faults = |standby: &Standby| {
         let failures = standby.schedule.observation().failures;
         Vec::from_iter(failures.iter().map(|f| (f.at.port(), f.fault)))
@@ -310,7 +295,6 @@ fn a_local_port_that_has_never_passed_is_reported_as_such() {
 #[test]
 fn ports_that_were_never_open_do_not_hide_a_new_failure() {
     let mut standby = Standby::new("10.0.0.100");
-    standby.facts.active_version = RecordVersion(3);
     Arc::make_mut(&mut standby.facts.config).virtual_ips[0]
         .floating
         .local_ports = crate::model::LocalPorts::Listed((1..=16).map(PortRange::tcp).collect());
@@ -346,7 +330,6 @@ fn a_standby_reaches_nothing_until_any_probe_passes() {
 
 fn standby_with_local_ports() -> Standby {
     let mut standby = Standby::new("10.0.0.100");
-    standby.facts.active_version = RecordVersion(3);
     let config = Arc::make_mut(&mut standby.facts.config);
     config.frontends.clear();
     config.virtual_ips[0].floating.local_ports =

@@ -28,7 +28,6 @@ impl Site {
             Default::default(),
             vip_owner(1, 1, ""),
         ));
-        facts.active_version.0 = 5;
         Arc::make_mut(&mut facts.config).virtual_ips = vec![VirtualIp {
             name: "v".into(),
             address: VIP,

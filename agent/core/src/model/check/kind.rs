@@ -35,8 +35,7 @@ pub enum CheckKind {
         port: Option<u16>,
         sni: Option<String>,
     },
-    /// A simple network check with options for its connection. It is a kind of its own, so that the
-    /// cluster refuses the options until every member supports them.
+    /// A simple network check with options for its connection.
     Connect(Box<ConnectOptions>, Box<CheckKind>),
     /// Sends one datagram.
     Udp {

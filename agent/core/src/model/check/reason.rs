@@ -29,7 +29,7 @@ pub struct HealthReason {
 impl HealthReason {
     /// The code of a server whose warm-up waits for the end of its maintenance.
     pub const MAINTENANCE: &str = "MAINT";
-    /// The code of a server that restarted before its checks failed. It needs record version 4.
+    /// The code of a server that restarted before its checks failed.
     pub const RESTART: &str = "RESTART";
 
     pub fn of(result: &CheckResult, kind: &CheckKind) -> HealthReason {

@@ -264,8 +264,6 @@ fn the_proxy_the_vip_probe_and_clientip_recognise_direct_ports() {
         let frontend = routes.frontend_at(tcp, at).unwrap();
         assert_eq!(frontend.spec.is_direct(), !is_proxied);
     }
-    let mut facts = Facts::clone(&facts);
-    facts.active_version = crate::base::version::CURRENT.max;
     let (member, vip) = (&facts.members[&node(1)], &facts.config.virtual_ips[0]);
     let probed = vip_probe::ports(&facts, member, vip);
     assert_eq!(

@@ -6,16 +6,15 @@ mod commands;
 use super::*;
 use crate::model::GroupMember;
 use crate::model::check::CheckKind;
-use crate::state::ClusterState;
 use crate::state::command::{AdminChange, AdminTarget, Command, DrainEnd};
 use crate::testing::{
-    apply, backend, change_admin, check, config, configure, health_change, member, node, server,
-    set_admin,
+    apply, backend, change_admin, check, config, configure, health_change, member, new_cluster,
+    node, server, set_admin,
 };
 
 /// Why the only server's sessions end after these commands, if they do.
 fn cut(on_down: OnDown, commands: Vec<Command>) -> Option<CutReason> {
-    let mut state = ClusterState::default();
+    let mut state = new_cluster();
     let mut b = backend("b", vec![server(1)]);
     b.on_down = on_down;
     let first = [Command::AddMember(member(1)), configure(config(vec![b]))];
@@ -28,7 +27,7 @@ fn cut(on_down: OnDown, commands: Vec<Command>) -> Option<CutReason> {
 
 #[test]
 fn unchanged_parts_are_shared() {
-    let mut state = ClusterState::default();
+    let mut state = new_cluster();
     let mut apply = |command| apply(&mut state, command);
     let mut moves = backend("moves", vec![server(1)]);
     moves.servers[0].address = Some([10, 0, 0, 1].into());
@@ -103,7 +102,7 @@ fn routes(on_up: OnUp, down: &[&str], overlay: &Overlay, more: &[Command]) -> Ar
     b.servers[1].instead_of = Some("s1".to_owned());
     b.servers[2].backup = true;
     b.on_up = on_up;
-    let mut state = ClusterState::default();
+    let mut state = new_cluster();
     let mut apply = |command| apply(&mut state, command);
     let mut facts = apply(configure(config(vec![b])));
     let changes = down
@@ -198,7 +197,7 @@ fn a_dead_machine_keeps_its_sessions_unless_its_group_has_a_usable_member() {
         ..Group::default()
     }];
     site.frontends.clear();
-    let mut state = ClusterState::default();
+    let mut state = new_cluster();
     apply(&mut state, Command::AddMember(member(1)));
     apply(&mut state, Command::AddMember(member(2)));
     let facts = apply(&mut state, configure(site));

@@ -2,13 +2,11 @@
 
 use super::*;
 use crate::base::hash::mix;
-use crate::base::version::CURRENT;
 use crate::control::notify::{
     DeliveryAttempt, Failure, FailureKind, Notifier, NotifyAction, NotifyContext, Receipt,
 };
 use crate::model::{Destination, EventFilter, NotifyChannel, Rate};
 use crate::state::events::EVENTS_MAX;
-use std::sync::Arc;
 
 /// A site with one channel. Backend `b` has a server on each node, and `spare` has one on node-1.
 struct Paged {
@@ -29,7 +27,6 @@ impl Paged {
     /// The frontend uses a group of both backends. The channel sends one message in `per` seconds.
     fn new(from: Severity, per: u64) -> Paged {
         let (mut site, mut config) = (Site::new(), site_config(check(CheckKind::Icmp)));
-        Arc::make_mut(&mut site.state.facts).active_version = CURRENT.max;
         config.backends.push(Backend {
             name: "spare".into(),
             servers: vec![server(1)],

@@ -1,13 +1,10 @@
 //! Tests of when the tracker announces a hung server.
 
 use super::*;
-use crate::base::version::RecordVersion;
-use std::sync::Arc;
 
 /// The changes after a mark has lasted for two seconds.
-fn changes(version: u32, viewpoint: Viewpoint, severity: Severity) -> Vec<Change> {
+fn changes(viewpoint: Viewpoint, severity: Severity) -> Vec<Change> {
     let mut site = Site::new();
-    Arc::make_mut(&mut site.state.facts).active_version = RecordVersion(version);
     let mark = Condition::new(
         ConditionKind::ServerHung,
         "b/s:515",
@@ -26,19 +23,18 @@ fn changes(version: u32, viewpoint: Viewpoint, severity: Severity) -> Vec<Change
 }
 
 #[test]
-fn a_hang_enters_the_event_log_from_version_6() {
-    assert_eq!(changes(5, Viewpoint::Leader, Warning), []);
+fn a_hang_enters_the_event_log() {
     assert!(matches!(
-        changes(6, Viewpoint::Leader, Warning)[..],
+        changes(Viewpoint::Leader, Warning)[..],
         [Change::Record(_)]
     ));
 }
 
 #[test]
 fn a_survivor_announces_a_hang_only_if_it_is_an_outage() {
-    assert_eq!(changes(6, Viewpoint::Survivor, Warning), []);
+    assert_eq!(changes(Viewpoint::Survivor, Warning), []);
     assert!(matches!(
-        changes(6, Viewpoint::Survivor, Critical)[..],
+        changes(Viewpoint::Survivor, Critical)[..],
         [Change::Raise(_)]
     ));
 }

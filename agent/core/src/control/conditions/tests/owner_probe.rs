@@ -19,7 +19,6 @@ const SILENT_OWNER: Polling = Polling::Missing {
 fn probed_site() -> Site {
     let mut site = Site::new();
     let facts = Arc::make_mut(&mut site.state.facts);
-    facts.active_version = crate::base::version::CURRENT.max;
     Arc::make_mut(&mut facts.config).owner_probe = Some(Box::new(OwnerProbe {
         port: 7401,
         protocol: OwnerProbeProtocol::Http,

@@ -1,15 +1,7 @@
 //! Tests of the beginning and the end of `packet-loss`.
 
 use super::*;
-use crate::base::version::RecordVersion;
 use crate::control::packet_loss::LinkLoss;
-use std::sync::Arc;
-
-fn site_at(version: RecordVersion) -> Site {
-    let mut site = Site::new();
-    Arc::make_mut(&mut site.state.facts).active_version = version;
-    site
-}
 
 /// The late replies of node 2 and node 3.
 fn links(samples: usize, late: &[usize]) -> LinkLosses {
@@ -24,7 +16,7 @@ fn the_warning_names_the_node_and_lasts_until_a_repair_is_measured() {
         (&[0, 70], "node-3 loses"),
         (&[70], "node-1 or node-2 loses"),
     ] {
-        let mut site = site_at(RecordVersion(6));
+        let mut site = Site::new();
         site.links = links(400, late);
         assert_eq!(site.run(20), ["2 packet-loss warning"]);
         // The loss eases, a new leader begins to measure, and only one link is left.
@@ -38,12 +30,4 @@ fn the_warning_names_the_node_and_lasts_until_a_repair_is_measured() {
         assert_eq!(site.run(20).len(), 1);
         assert!(site.found().is_empty());
     }
-}
-
-#[test]
-fn a_cluster_with_an_older_member_shows_the_loss_without_an_event() {
-    let mut site = site_at(RecordVersion(5));
-    site.links = links(400, &[70, 70]);
-    assert!(site.run(20).is_empty());
-    assert_eq!(site.found(), [("packet-loss", Warning)]);
 }

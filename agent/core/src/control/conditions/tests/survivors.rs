@@ -4,12 +4,10 @@ use super::*;
 use crate::control::revert_guard::SegmentProbe;
 use crate::control::survivor::{SegmentFault, SegmentTiming};
 use crate::model::OnQuorumLoss;
-use crate::state::events::typed::FIRST_VERSION;
 use std::sync::Arc;
 
 fn serving_site() -> Site {
     let mut site = Site::new();
-    Arc::make_mut(&mut site.state.facts).active_version = FIRST_VERSION;
     site.apply(configure(ClusterConfig {
         on_quorum_loss: OnQuorumLoss::Serve,
         ..site_config(check(CheckKind::Icmp))
@@ -23,7 +21,6 @@ fn an_outage_that_continues_on_one_port_leaves_no_gap_between_the_alerts() {
     let port = crate::control::availability::subject_of_port("f", 515);
     for is_survivor in [false, true] {
         let mut site = serving_site();
-        Arc::make_mut(&mut site.state.facts).active_version = crate::base::version::CURRENT.max;
         site.has_quorum = !is_survivor;
         site.survivor = is_survivor.then_some(node(1));
         let whole = site.run_with(30, |_| only(ConditionKind::BackendDown, "b"));

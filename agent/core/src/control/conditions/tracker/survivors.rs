@@ -57,8 +57,7 @@ impl Tracker {
 
     /// The leader's wait is a part of an ordinary start.
     pub(super) fn vip_down_delay(&self, facts: &Facts) -> Duration {
-        let delay = self.fails_over_in()
-            + SegmentTiming::at_version(self.failover_timeout, facts.active_version).leader_wait;
+        let delay = self.fails_over_in() + SegmentTiming::of(self.failover_timeout).leader_wait;
         match self.may_have_unheard_survivor(facts) {
             true => delay.max(CUT_OFF_KNOWN_WITHIN),
             false => delay,

@@ -84,9 +84,9 @@ mod tests {
     use super::*;
     use crate::control::controller::{Controller, ControllerSettings, RaftRole};
     use crate::model::Role;
+    use crate::state::Facts;
     use crate::state::overlay::Overlay;
-    use crate::state::{ClusterState, Facts};
-    use crate::testing::{apply, backend, config, configure, node, server};
+    use crate::testing::{apply, backend, config, configure, new_cluster, node, server};
 
     const S: Duration = Duration::from_secs(1);
 
@@ -96,7 +96,7 @@ mod tests {
             s.address = Some([10, 0, 0, i].into());
             s.check = Some(crate::testing::check(crate::model::check::CheckKind::Icmp));
         }
-        apply(&mut ClusterState::default(), configure(config(vec![b])))
+        apply(&mut new_cluster(), configure(config(vec![b])))
     }
 
     /// The backend after a sequence of server states, one second apart.

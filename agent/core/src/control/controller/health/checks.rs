@@ -492,15 +492,11 @@ impl CheckedServer {
     }
 
     fn evidence(&self, server: ServerId, facts: &Facts) -> HealthEvidence {
-        let has_warmup = !self.warmup.is_zero();
         HealthEvidence {
             passes: self.here.health().is_up() && !matches!(self.node, NodeVerdict::Down(_)),
             last: self.verdict,
             warmup: self.warmup,
-            // Version 1 has no event for a server that fails to return from maintenance.
-            may_restart_unseen: has_warmup
-                && facts.active_version.0 >= 2
-                && facts.in_maintenance(server),
+            may_restart_unseen: !self.warmup.is_zero() && facts.in_maintenance(server),
             is_forced_up: facts.forced_health(server) == Some(true),
             warmth: self
                 .warmth

@@ -116,7 +116,7 @@ mod tests {
     use crate::state::ClusterState;
     use crate::state::command::Command;
     use crate::testing::{
-        apply, apply_at, backend, check, config, configure, health_change, server,
+        apply, apply_at, backend, check, config, configure, health_change, new_cluster, server,
     };
     use std::sync::Arc;
 
@@ -160,7 +160,7 @@ mod tests {
 
     #[test]
     fn hold_down_restarts_after_another_failure() {
-        let facts = two_centres(&mut ClusterState::default());
+        let facts = two_centres(&mut new_cluster());
         let mut returning = HoldDown::default();
         let mut look = |seconds, up| look(&mut returning, &facts, seconds, up);
         assert_eq!(look(0, true), (false, false), "it was there before");
@@ -179,7 +179,7 @@ mod tests {
     /// In a new cluster, the first clients go to their home member immediately.
     #[test]
     fn a_member_whose_node_joins_is_not_held_back() {
-        let mut state = ClusterState::default();
+        let mut state = new_cluster();
         let mut config = (*two_centres(&mut state).config).clone();
         config.backends[0].servers[0].address = None;
         config.backends[0].servers[0].node = Some("node-1".into());
@@ -194,7 +194,7 @@ mod tests {
 
     #[test]
     fn new_owner_continues_the_hold_down() {
-        let mut state = ClusterState::default();
+        let mut state = new_cluster();
         let facts = two_centres(&mut state);
         let id = facts.server_id("europe", "s1").unwrap();
         let report = |state: &mut ClusterState, up, at| {

@@ -64,11 +64,10 @@ mod tests {
     use crate::model::check::CheckKind;
     use crate::model::{Balance, ClusterConfig, Group, GroupMember};
     use crate::testing::*;
-    use std::sync::Arc;
 
     /// The state of the first server after each step, in which every server is (u)p, (w)arming,
     /// (o)verdue or (d)own. The third server is in another backend.
-    fn states(version: u32, change: fn(&mut ClusterConfig), steps: &str) -> Vec<String> {
+    fn states(change: fn(&mut ClusterConfig), steps: &str) -> Vec<String> {
         let mut config = config(vec![
             backend("a", vec![server(1), server(2)]),
             backend("b", vec![server(3)]),
@@ -79,8 +78,7 @@ mod tests {
             .for_each(|b| b.check = Some(check(CheckKind::Icmp)));
         config.frontends = vec![frontend("f", "a", 515)];
         change(&mut config);
-        let mut facts = apply(&mut three_members(), configure(config));
-        Arc::make_mut(&mut facts).active_version.0 = version;
+        let facts = apply(&mut three_members(), configure(config));
         let mut overlay = Overlay::default();
         let step = |step: &str| {
             let servers = || (1..).map(ServerId).zip(step.chars());
@@ -106,7 +104,7 @@ mod tests {
     #[test]
     fn a_warming_server_takes_clients_if_it_must_and_then_keeps_them() {
         assert_eq!(
-            states(4, |_| (), "wuu wwu wuu wdu duu wuu uuu"),
+            states(|_| (), "wuu wwu wuu wdu duu wuu uuu"),
             [
                 "DOWN",
                 "UP (warmup)",
@@ -122,7 +120,7 @@ mod tests {
     #[test]
     fn an_overdue_server_does_not_keep_a_warming_one_out() {
         assert_eq!(
-            states(4, |_| (), "wuu wou wuu"),
+            states(|_| (), "wuu wou wuu"),
             ["DOWN", "UP (warmup)", "DRAIN (warmup)"]
         );
     }
@@ -130,7 +128,7 @@ mod tests {
     #[test]
     fn backup_servers_and_group_members_come_first() {
         assert_eq!(
-            states(4, |c| c.backends[0].servers[1].backup = true, "wud"),
+            states(|c| c.backends[0].servers[1].backup = true, "wud"),
             ["DOWN"]
         );
         let group = |c: &mut ClusterConfig| {
@@ -145,15 +143,14 @@ mod tests {
             }];
             c.frontends[0].backend = "g".into();
         };
-        assert_eq!(states(4, group, "wdu wdd"), ["DOWN", "UP (warmup)"]);
+        assert_eq!(states(group, "wdu wdd"), ["DOWN", "UP (warmup)"]);
     }
 
     #[test]
-    fn active_passive_backends_and_older_clusters_have_no_last_resort() {
+    fn active_passive_backends_have_no_last_resort() {
         assert_eq!(
-            states(4, |c| c.backends[0].balance = Balance::ActivePassive, "wdd"),
+            states(|c| c.backends[0].balance = Balance::ActivePassive, "wdd"),
             ["DOWN"]
         );
-        assert_eq!(states(3, |_| (), "wdd"), ["DOWN"]);
     }
 }

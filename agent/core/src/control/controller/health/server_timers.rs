@@ -208,9 +208,8 @@ mod tests {
     use super::*;
     use crate::model::check::CheckKind;
     use crate::routing::view::{ClientKind, CutReason, Routes};
-    use crate::state::ClusterState;
     use crate::testing::{
-        apply, apply_at, backend, check, config, configure, health_change, server,
+        apply, apply_at, backend, check, config, configure, health_change, new_cluster, server,
     };
     use std::sync::Arc;
 
@@ -219,7 +218,7 @@ mod tests {
         b.check = Some(check(CheckKind::Icmp));
         (b.servers[0].node, b.servers[0].address) = (None, Some([10, 0, 0, 1].into()));
         b.servers[0].slowstart = slowstart;
-        apply(&mut ClusterState::default(), configure(config(vec![b])))
+        apply(&mut new_cluster(), configure(config(vec![b])))
     }
 
     /// Reconciles at this uptime and wall clock, with `b/s1` up or down.
@@ -284,7 +283,7 @@ mod tests {
 
     #[test]
     fn new_owner_continues_slow_start_despite_clock_skew() {
-        let mut state = ClusterState::default();
+        let mut state = new_cluster();
         let configured = (*one_server(Duration::from_secs(10)).config).clone();
         let facts = apply(&mut state, configure(configured));
         let id = facts.server_id("b", "s1").unwrap();
@@ -310,7 +309,7 @@ mod tests {
 
     #[test]
     fn sessions_end_after_down_for() {
-        let mut state = ClusterState::default();
+        let mut state = new_cluster();
         let mut config = (*one_server(Duration::ZERO).config).clone();
         config.backends[0].down_for = Duration::from_secs(60);
         let facts = apply(&mut state, configure(config));

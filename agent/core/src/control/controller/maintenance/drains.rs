@@ -142,8 +142,7 @@ impl Drains {
             let must_close = end == DrainEnd::Empty
                 && record.sticky == StickyPolicy::Honour
                 && record.then != Some(AdminState::Ready)
-                && !servers.is_empty()
-                && facts.empties_alike();
+                && !servers.is_empty();
             let began = record.since;
             let command = if must_close {
                 Command::CloseDrain { target, began }
@@ -233,7 +232,6 @@ mod tests {
             ..AdminRecord::default()
         };
         let facts = Arc::make_mut(&mut state.facts);
-        facts.active_version.0 = 6;
         facts.server_admin.insert(ServerId(1), drain);
         let mut drains = Drains::default();
         // A sticky client connects just after the first count, and shows only in the third.

@@ -84,14 +84,6 @@ mod tests {
             }
         }
 
-        fn at_version(version: u32) -> Night {
-            let mut night = Night::new();
-            std::sync::Arc::make_mut(&mut night.state.facts)
-                .active_version
-                .0 = version;
-            night
-        }
-
         fn plan(&mut self, at: f64, from: f64, until: f64) {
             let order = MaintenancePlan {
                 target: AdminTarget::Node(node(2)),
@@ -157,18 +149,16 @@ mod tests {
     }
 
     #[test]
-    fn a_window_empties_its_machine_from_version_6() {
-        for (version, empties) in [(5, false), (6, true)] {
-            let mut night = Night::at_version(version);
-            night.plan(0.0, 2.0, 4.0);
-            night.pass(0.0, 1.75);
-            assert_eq!(night.state.facts.is_being_emptied(node(2)), empties);
-        }
+    fn a_window_empties_its_machine() {
+        let mut night = Night::new();
+        night.plan(0.0, 2.0, 4.0);
+        night.pass(0.0, 1.75);
+        assert!(night.state.facts.is_being_emptied(node(2)));
     }
 
     #[test]
     fn a_late_window_drains_first_and_still_ends() {
-        let mut night = Night::at_version(6);
+        let mut night = Night::new();
         night.plan(0.0, 2.0, 4.0);
         night.set(0.1, 3, AdminState::Drain);
         night.pass(0.0, 3.0);
@@ -191,7 +181,7 @@ mod tests {
 
     #[test]
     fn plan_waits_while_another_node_is_out() {
-        let mut night = Night::at_version(5);
+        let mut night = Night::new();
         night.plan(0.0, 2.0, 4.0);
         night.set(0.1, 3, AdminState::Drain);
         night.pass(0.0, 3.0);

@@ -9,7 +9,6 @@
 
 use crate::base::id::NodeId;
 use crate::base::time::Instant;
-use crate::base::version::RecordVersion;
 use crate::control::controller::Urgency;
 use crate::control::controller::context::Context;
 use crate::control::controller::owner::successor;
@@ -17,14 +16,10 @@ use std::time::Duration;
 
 /// How long a stopping agent waits for the voters to change.
 const STOP_DELAY_MAX: Duration = Duration::from_secs(3);
-/// An older agent stops without notice, and would take the quorum with it.
-const ANNOUNCES_STOP_FROM: RecordVersion = RecordVersion(4);
 
 /// Whether these rules apply. An explicit `voter_timeout` alone decides when a voter is demoted.
 pub fn is_enabled(cx: &Context<'_>) -> bool {
-    cx.facts.config.voter_timeout.is_none()
-        && !cx.facts.voter_timeout().is_zero()
-        && cx.facts.active_version >= ANNOUNCES_STOP_FROM
+    cx.facts.config.voter_timeout.is_none() && !cx.facts.voter_timeout().is_zero()
 }
 
 /// Whether the leader cannot reach `node`, and no other reachable voter can. That takes a few

@@ -8,7 +8,7 @@ use crate::control::controller::context::Context;
 use crate::control::controller::inputs::Inputs;
 use crate::control::controller::proposal::Proposal;
 use crate::control::controller::{Action, ControllerSettings, NodeReport};
-use crate::model::{Timers, Timing};
+use crate::model::Timers;
 use crate::state::command::Command;
 use std::time::Duration;
 
@@ -69,12 +69,7 @@ fn changed_timers(inputs: &Inputs) -> Option<Timers> {
 pub fn lease_under(inputs: &Inputs, report: &NodeReport) -> Duration {
     let expected =
         changed_timers(inputs).map_or(inputs.settings.failover_timeout, |t| t.shortest_grant);
-    let grant = match report.timers {
-        Some(timers) => timers.stored.grant,
-        // The voter was reverted to an earlier release, so it may have any timing.
-        None if inputs.facts.timing_change.is_some() => Timing::Fast.failover_timeout(),
-        None => expected,
-    };
+    let grant = report.timers.map_or(expected, |timers| timers.stored.grant);
     if inputs
         .own
         .timers

@@ -7,10 +7,13 @@
 //!
 //! Every node can be downgraded until activation, so the hold-down gives the administrator time to
 //! notice a faulty agent.
+//!
+//! Data below the supported versions needs no activation: the first proposal of a leader, such as a
+//! `Describe`, commits a rebase before itself.
 
 use crate::base::id::NodeId;
 use crate::base::time::Instant;
-use crate::base::version::{RecordVersion, VersionRange, newest_common};
+use crate::base::version::{CURRENT, RecordVersion, newest_common};
 use crate::control::controller::NodeReport;
 use crate::control::controller::proposal::Proposal;
 use crate::model::Member;
@@ -57,7 +60,7 @@ impl Upgrade {
         let heard = |m: &Member| report(m.id).is_some_and(|r| matches_record(m, r));
         let ready = common
             .filter(|v| *v > facts.active_version && facts.members.values().all(heard))
-            .filter(|_| facts.active_version > RecordVersion::default());
+            .filter(|_| facts.active_version >= CURRENT.min);
         self.ready = ready.map(|version| match self.ready {
             Some((same, since)) if same == version => (version, since),
             _ => (version, now),
@@ -75,7 +78,9 @@ impl Upgrade {
         reported: &NodeReport,
     ) -> Option<Command> {
         let news = !reported.agent_version.is_empty() && !matches_record(member, reported);
-        if !news || !supports_active(facts.active_version, reported.record_versions) {
+        // The rebase precedes this command, so no agent needs to support a version below the range.
+        let needed = facts.active_version.max(CURRENT.min);
+        if !news || !reported.record_versions.contains(needed) {
             self.described.remove(&member.id);
             return None;
         }
@@ -97,10 +102,6 @@ impl Upgrade {
     }
 }
 
-fn supports_active(active: RecordVersion, record_versions: VersionRange) -> bool {
-    active == RecordVersion::default() || record_versions.contains(active)
-}
-
 fn matches_record(member: &Member, reported: &NodeReport) -> bool {
     (&member.version, member.record_versions, &member.checks)
         == (
@@ -114,20 +115,25 @@ fn matches_record(member: &Member, reported: &NodeReport) -> bool {
 mod tests {
     use super::*;
     use crate::base::time::Timestamp;
+    use crate::base::version::VersionRange;
     use crate::model::{Role, Timing};
     use crate::state::ClusterState;
     use crate::testing::{apply_at, member, node};
+    use std::sync::Arc;
 
     const HOLD_DOWN: Duration = Duration::from_secs(60);
 
-    fn record_versions(max: u32) -> VersionRange {
+    /// The agent before the upgrade. The one after it supports [`CURRENT`].
+    const PREVIOUS: VersionRange = only(CURRENT.min.0);
+
+    const fn only(version: u32) -> VersionRange {
         VersionRange {
-            min: RecordVersion(1),
-            max: RecordVersion(max),
+            min: RecordVersion(version),
+            max: RecordVersion(version),
         }
     }
 
-    /// Two servers and a witness at version 1, as seen by the leader.
+    /// Two servers and a witness at one record version, as seen by the leader.
     struct Leader {
         state: ClusterState,
         upgrade: Upgrade,
@@ -137,6 +143,9 @@ mod tests {
 
     impl Leader {
         fn new() -> Self {
+            Leader::of(PREVIOUS)
+        }
+        fn of(record_versions: VersionRange) -> Self {
             let mut leader = Leader {
                 state: ClusterState::default(),
                 upgrade: Upgrade::default(),
@@ -146,10 +155,11 @@ mod tests {
             leader.apply(Command::Found {
                 cluster_id: node(99),
                 timing: Timing::Lan,
-                version: RecordVersion(1),
+                version: record_versions.max,
             });
             for i in 1..=3 {
                 let mut m = member(i);
+                m.record_versions = record_versions;
                 m.role = if i == 3 { Role::Witness } else { Role::Server };
                 leader.says(i, &m.version, m.record_versions);
                 leader.apply(Command::AddMember(m));
@@ -179,7 +189,7 @@ mod tests {
         }
         /// Replaces a node's agent and applies the resulting description.
         fn upgrade(&mut self, i: u8) {
-            self.says(i, "2", record_versions(2));
+            self.says(i, "2", CURRENT);
             for command in self.wait(0) {
                 self.apply(command);
             }
@@ -187,7 +197,7 @@ mod tests {
     }
 
     fn activates(commands: &[Command]) -> bool {
-        commands == [Command::Activate(RecordVersion(2))]
+        commands == [Command::Activate(CURRENT.max)]
     }
 
     #[test]
@@ -198,7 +208,7 @@ mod tests {
     #[test]
     fn replaced_agent_is_recorded_once() {
         let mut leader = Leader::new();
-        leader.says(2, "2", record_versions(2));
+        leader.says(2, "2", CURRENT);
         let described = leader.wait(0);
         assert!(
             matches!(described.as_slice(), [Command::Describe { node: n, .. }] if *n == node(2))
@@ -208,19 +218,38 @@ mod tests {
             leader.apply(command);
         }
         assert_eq!(leader.wait(100), []);
-        leader.says(2, "1", record_versions(1));
+        leader.says(2, "1", PREVIOUS);
         assert_eq!(leader.wait(0).len(), 1, "it went back");
     }
 
     #[test]
     fn incompatible_or_unreported_agent_is_not_recorded() {
         let mut leader = Leader::new();
-        let newer = VersionRange {
-            min: RecordVersion(2),
-            max: RecordVersion(3),
-        };
-        leader.says(2, "3", newer);
-        leader.says(3, "", record_versions(2));
+        leader.says(2, "3", only(CURRENT.max.0));
+        leader.says(3, "", CURRENT);
+        assert_eq!(leader.wait(1000), []);
+    }
+
+    #[test]
+    fn old_data_is_described_at_once_and_an_absent_member_when_it_returns() {
+        let old = only(CURRENT.min.0 - 1);
+        let mut leader = Leader::of(old);
+        leader.says(1, "2", CURRENT);
+        leader.says(2, "2", CURRENT);
+        leader.reports.remove(&node(3));
+        let described = leader.wait(0);
+        assert_eq!(described.len(), 2);
+        // The rebase that the first proposal commits.
+        Arc::make_mut(&mut leader.state.facts).active_version = CURRENT.max;
+        for command in described {
+            leader.apply(command);
+        }
+        assert_eq!(leader.wait(1000), []);
+        assert_eq!(leader.state.facts.members[&node(3)].record_versions, old);
+        leader.upgrade(3);
+        let returned = &leader.state.facts.members[&node(3)];
+        assert_eq!(returned.record_versions, CURRENT);
+        assert_eq!(leader.wait(0), []);
         assert_eq!(leader.wait(1000), []);
     }
 
@@ -236,7 +265,7 @@ mod tests {
         assert!(activates(&leader.wait(1)));
         assert_eq!(leader.wait(10), [], "the proposal is under way");
         assert!(activates(&leader.wait(1)), "it was lost");
-        leader.apply(Command::Activate(RecordVersion(2)));
+        leader.apply(Command::Activate(CURRENT.max));
         assert_eq!(leader.wait(1000), []);
     }
 
@@ -250,10 +279,10 @@ mod tests {
         assert_eq!(leader.wait(1000), []);
         leader.reports.insert(node(3), silent);
         assert_eq!(leader.wait(0), []);
-        leader.says(2, "1", record_versions(1));
+        leader.says(2, "1", PREVIOUS);
         assert_eq!(leader.wait(59).len(), 1, "it is to be described");
         assert_eq!(leader.wait(5), []);
-        leader.says(2, "2", record_versions(2));
+        leader.says(2, "2", CURRENT);
         assert_eq!(leader.wait(0), []);
         assert!(activates(&leader.wait(60)));
         leader.upgrade.reset();

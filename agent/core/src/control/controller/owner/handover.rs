@@ -11,7 +11,6 @@
 
 use crate::base::id::NodeId;
 use crate::base::time::Instant;
-use crate::base::version::RecordVersion;
 use crate::control::controller::Action;
 use crate::control::lease::{Lease, VoterSets};
 use crate::model::AdminState;
@@ -67,7 +66,7 @@ pub enum HandoverReason {
 }
 
 impl HandoverReason {
-    pub const fn cause(&self, active: RecordVersion) -> HandoverCause {
+    pub const fn cause(&self) -> HandoverCause {
         match self {
             Self::Operator(_) => HandoverCause::Requested,
             Self::Shutdown
@@ -77,9 +76,8 @@ impl HandoverReason {
             | Self::Patch
             | Self::Restart
             | Self::Failback => HandoverCause::Planned,
-            Self::Shortage(_) if active.0 >= 5 => HandoverCause::Shortage,
+            Self::Shortage(_) => HandoverCause::Shortage,
             Self::NotEligible(_)
-            | Self::Shortage(_)
             | Self::Survivor
             | Self::Witness
             | Self::LogStuck

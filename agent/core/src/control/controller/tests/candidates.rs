@@ -32,15 +32,13 @@ fn a_standby_that_hears_no_other_node_comes_last() {
 #[test]
 fn a_standby_that_recently_lacked_sockets_comes_last() {
     let mut node = owner(|_| {});
-    let mut facts = Facts::clone(node.c.facts());
-    facts.active_version = crate::base::version::CURRENT.max;
-    let handover = facts.record(TypedEvent::Handover {
+    let facts = node.c.facts();
+    let handover = Command::Record(TypedEvent::Handover {
         from: facts.node_name(n(2)),
         to: facts.node_name(n(1)),
         cause: HandoverCause::Shortage,
         reason: String::new(),
     });
-    node.feed(Event::Applied(Arc::new(facts)));
     node.applied(handover);
     assert_comes_last(node);
 }

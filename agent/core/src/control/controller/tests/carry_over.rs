@@ -1,7 +1,6 @@
 //! Tests of which moves keep the connections, and of the drains that wait for them.
 
 use super::*;
-use crate::base::version::RecordVersion;
 use crate::model::OnMove;
 use crate::state::command::DrainEnd;
 use crate::testing::{backend, change_admin, frontend};
@@ -14,15 +13,9 @@ fn report(can_carry_over: bool) -> Arc<NodeReport> {
     })
 }
 
-fn owner_with(
-    version: RecordVersion,
-    on_move: OnMove,
-    is_able: bool,
-    are_others_able: bool,
-) -> Node {
+fn owner_with(on_move: OnMove, is_able: bool, are_others_able: bool) -> Node {
     let mut node = Node::holding();
     let mut facts = Facts::clone(node.c.facts());
-    facts.active_version = version;
     let config = Arc::make_mut(&mut facts.config);
     config.on_move = on_move;
     config.backends = vec![backend("b", Vec::new())];
@@ -36,7 +29,7 @@ fn owner_with(
 }
 
 fn owner() -> Node {
-    owner_with(RecordVersion(5), OnMove::Finish, true, true)
+    owner_with(OnMove::Finish, true, true)
 }
 
 fn fate(actions: &[Action]) -> Option<SessionFate> {
@@ -124,13 +117,12 @@ fn a_patch_moves_the_vip_first_and_a_plain_drain_does_not() {
 
 #[test]
 fn where_a_move_resets_the_connections_a_patch_keeps_the_vip_until_maintenance() {
-    for (case, version, on_move, is_able, are_others_able) in [
-        ("version", 4, OnMove::Finish, true, true),
-        ("setting", 5, OnMove::Reset, true, true),
-        ("owner", 5, OnMove::Finish, false, true),
-        ("successor", 5, OnMove::Finish, true, false),
+    for (case, on_move, is_able, are_others_able) in [
+        ("setting", OnMove::Reset, true, true),
+        ("owner", OnMove::Finish, false, true),
+        ("successor", OnMove::Finish, true, false),
     ] {
-        let mut node = owner_with(RecordVersion(version), on_move, is_able, are_others_able);
+        let mut node = owner_with(on_move, is_able, are_others_able);
         node.applied(drain(1, Some(AdminState::Maintenance)));
         rounds(&mut node, 15, |_| true);
         assert_eq!(node.c.handing_over_to(), None, "{case}");

@@ -1,6 +1,6 @@
 //! Tests of clusters with servers that cannot own the VIP.
 use super::*;
-use crate::testing::{apply, member};
+use crate::testing::{apply, member, obstacle_kind};
 use std::collections::BTreeSet;
 
 /// An obstacle that the configuration asks for, and one that a running server has found.
@@ -10,7 +10,7 @@ fn report(obstacle: Option<&str>) -> Arc<NodeReport> {
     Arc::new(NodeReport {
         eligible: obstacle.is_none(),
         why_not: obstacle.unwrap_or_default().to_owned(),
-        obstacle: ObstacleKind::of_older_text(obstacle.unwrap_or_default()),
+        obstacle: obstacle_kind(obstacle.unwrap_or_default()),
         ..NodeReport::default()
     })
 }

@@ -1,6 +1,7 @@
 //! Tests of a leader that meets a survivor, and of a survivor that cannot write.
 
 use super::*;
+use crate::base::version::{CURRENT, RecordVersion};
 use crate::control::survivor::{BeaconKind, SegmentAnswer, SegmentRole, VipBeacon};
 use crate::model::check::{CheckClose, CheckKind};
 use crate::model::{OnQuorumLoss, VirtualIp};
@@ -101,6 +102,37 @@ fn lead(node: &mut Node, survivors_log: u64) {
         matched: [(n(2), survivors_log), (n(3), 10)].into(),
         ..Node::news(RaftRole::Leader, 5, 5)
     }));
+}
+
+fn serving_node_at(version: RecordVersion) -> Node {
+    let mut node = serving_node();
+    let mut facts = node.c.facts().clone();
+    Arc::make_mut(&mut facts).active_version = version;
+    node.feed(Event::Applied(facts));
+    node
+}
+
+const UNSUPPORTED: RecordVersion = RecordVersion(CURRENT.min.0 - 1);
+
+#[test]
+fn a_node_with_data_below_the_supported_versions_is_no_candidate_or_survivor() {
+    let is_beacon = |action: &Action| matches!(action, Action::SendBeacon { .. });
+    for (version, survives) in [(UNSUPPORTED, false), (CURRENT.min, true)] {
+        let mut node = serving_node_at(version);
+        let actions = run(&mut node, 20_000, None);
+        assert_eq!(actions.iter().any(is_beacon), survives, "{version}");
+        assert_eq!(held(&actions).is_some(), survives, "{version}");
+    }
+}
+
+#[test]
+fn a_leader_with_data_below_the_supported_versions_serves_and_proposes() {
+    let mut node = serving_node_at(UNSUPPORTED);
+    lead(&mut node, 10);
+    let actions = run(&mut node, 3000, None);
+    assert!(held(&actions).is_some());
+    let proposes_owner = |action: &Action| matches!(action, Action::Propose(Command::Owner { .. }));
+    assert!(actions.iter().any(proposes_owner));
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Tests of a leader on which the check of a virtual IP does not pass.
 use super::*;
 use crate::model::{Check, Floating, VirtualIp};
+use crate::testing::obstacle_kind;
 
 const FAILING: &str = "the check of virtual IP db fails";
 const BARRED: &str = "the required check of virtual IP db fails";
@@ -9,7 +10,7 @@ const PENDING: &str = "the first check of virtual IP db is still running";
 fn ineligible(why: &str) -> Arc<NodeReport> {
     Arc::new(NodeReport {
         why_not: why.to_owned(),
-        obstacle: ObstacleKind::of_older_text(why),
+        obstacle: obstacle_kind(why),
         ..NodeReport::default()
     })
 }
@@ -78,7 +79,7 @@ fn the_leader_hands_over_to_a_possible_last_resort() {
 fn a_node_with_two_obstacles_ranks_last_as_last_resort() {
     let both = |check: &str| {
         let other = Some("it has no carrier".to_owned());
-        let ObstacleKind::Check(state) = ObstacleKind::of_older_text(check) else {
+        let ObstacleKind::Check(state) = obstacle_kind(check) else {
             panic!("{check}");
         };
         let check = Some((state, check.to_owned()));

@@ -11,7 +11,6 @@ const VIP: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 0, 0, 100));
 fn owner(ports: u16) -> Node {
     let mut node = Node::holding();
     let mut facts = Facts::clone(node.c.facts());
-    facts.active_version.0 = 3;
     Arc::make_mut(&mut facts.config).virtual_ips = vec![VirtualIp {
         name: "v".into(),
         address: VIP,

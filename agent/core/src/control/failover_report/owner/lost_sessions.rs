@@ -20,7 +20,7 @@ impl OwnerChange<'_> {
         let (during, after) = seen.split_at(seen.partition_point(|s| s.at <= held + CLOCK_ERROR));
         let own_count = |s: &NodeObservation| match s.sight {
             Releasing { sessions, .. } if s.by == from => {
-                Some(sessions.saturating_sub(self.passed_on_at(seen, s)))
+                Some(sessions.saturating_sub(passed_on_at(seen, s)))
             }
             _ => None,
         };
@@ -45,13 +45,13 @@ impl OwnerChange<'_> {
         let at_loss = counts.filter(|(at, _)| *at + self.lease >= lost_at);
         at_loss.map(|(_, count)| count).max()
     }
+}
 
-    fn passed_on_at(&self, seen: &[NodeObservation], release: &NodeObservation) -> u32 {
-        // The two observations may arrive in separate messages, which shifts their times.
-        let counts = seen.iter().filter_map(|s| match s.sight {
-            PassedOn(count) if s.by == release.by => Some((s.at.0.abs_diff(release.at.0), count)),
-            _ => None,
-        });
-        counts.min().map_or(self.passed_on, |(_, count)| count)
-    }
+fn passed_on_at(seen: &[NodeObservation], release: &NodeObservation) -> u32 {
+    // The two observations may arrive in separate messages, which shifts their times.
+    let counts = seen.iter().filter_map(|s| match s.sight {
+        PassedOn(count) if s.by == release.by => Some((s.at.0.abs_diff(release.at.0), count)),
+        _ => None,
+    });
+    counts.min().map_or(0, |(_, count)| count)
 }

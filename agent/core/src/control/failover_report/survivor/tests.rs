@@ -1,7 +1,6 @@
 //! Tests of the reports of a survivor, which is node-2.
 
 use super::*;
-use crate::base::version::RecordVersion;
 use crate::control::controller::DropReason;
 use crate::state::ClusterState;
 use crate::state::command::Command;
@@ -28,7 +27,6 @@ impl Site {
             takeovers: Takeovers::new(node(2)),
             now_ms: 100_000,
         };
-        Arc::make_mut(&mut site.state.facts).active_version = SurvivorTakeover::FIRST_VERSION;
         site.apply(vip_owner(1, 1, "elected"));
         site.take_over(1, true);
         site
@@ -40,8 +38,7 @@ impl Site {
 
     fn see(&mut self, kind: ObservationKind) {
         let (at, wall) = (at_ms(self.now_ms), Timestamp(self.now_ms));
-        let mut timing = SegmentTiming::of(Duration::from_secs(2));
-        timing.round = Duration::from_millis(500);
+        let timing = SegmentTiming::of(Duration::from_secs(2));
         let now = ClockReading { boot: at, wall };
         self.takeovers.on_seen(
             Observation { at, kind },
@@ -138,14 +135,12 @@ fn each_takeover_has_a_report_and_missed_beacons_leave_its_downtime_unknown() {
 }
 
 #[test]
-fn a_takeover_is_stored_without_a_next_owner_but_not_beside_an_older_release() {
+fn a_takeover_is_stored_without_a_next_owner() {
     let mut site = Site::new();
     site.see(RELEASING);
     assert_eq!(site.step(), None);
     site.now_ms += 30_000;
     assert!(site.step().is_some());
-    Arc::make_mut(&mut site.state.facts).active_version = RecordVersion(3);
-    assert_eq!(site.step(), None);
 }
 
 #[test]

@@ -139,7 +139,7 @@ fn the_cause_of_an_unplanned_handover_is_sent_once_as_a_warning() {
     assert_eq!(sent[0].events[0].severity, Severity::Warning);
 }
 
-/// Release 0.2.0 leaves the cursor of the urgent lane behind.
+/// In the data of release 0.2.0, the cursor of the urgent lane lags behind.
 #[test]
 fn a_failover_that_the_usual_lane_has_passed_is_not_sent_again() {
     let mut world = World::new(vec![by_default()]);

@@ -1,7 +1,6 @@
 //! Tests of the periodic channel test, and of the pause that protects a mail account.
 
 use super::*;
-use crate::state::notify::ChannelHealth;
 use crate::state::trust::TrustCommand;
 
 fn tested_every(hours: Option<u64>) -> World {
@@ -9,7 +8,6 @@ fn tested_every(hours: Option<u64>) -> World {
     channel.secret = Some("smtp".into());
     channel.options.test_interval = hours.map(|n| Duration::from_secs(n * HOUR));
     let mut world = World::new(vec![channel]);
-    std::sync::Arc::make_mut(&mut world.state.facts).active_version = ChannelHealth::SINCE;
     world.turn(0);
     world
 }

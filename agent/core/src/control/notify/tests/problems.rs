@@ -1,7 +1,6 @@
 //! Tests of the messages that people get for each problem.
 
 use super::*;
-use crate::base::version::{CURRENT, RecordVersion};
 use crate::control::conditions::{Tracker, Viewpoint};
 use crate::control::drill::lock_owner;
 use crate::control::problem::{Card, ProblemId, Symptom};
@@ -43,8 +42,7 @@ fn note((kind, subject, severity): Fault, has_ended: bool) -> TypedEvent {
 impl Mailbox {
     fn new(channel: NotifyChannel) -> Mailbox {
         let wants = EventFilter::From(Warning);
-        let mut world = World::new(vec![NotifyChannel { wants, ..channel }]);
-        Arc::make_mut(&mut world.state.facts).active_version = CURRENT.max;
+        let world = World::new(vec![NotifyChannel { wants, ..channel }]);
         Mailbox {
             world,
             faults: Vec::new(),
@@ -254,20 +252,6 @@ fn the_warm_up_after_an_outage_sends_no_second_end() {
     mailbox.faults = vec![SERVER];
     assert_eq!(mailbox.change(&[], 60), NOTHING);
     assert_eq!(mailbox.change(&[SERVER], 5), ["warning b/s"]);
-}
-
-#[test]
-fn a_mixed_cluster_stores_no_alerts_and_still_sends_the_end() {
-    let mut mailbox = Mailbox::new(mail("a"));
-    Arc::make_mut(&mut mailbox.world.state.facts).active_version = RecordVersion(4);
-    assert_eq!(mailbox.change(&[OUTAGE, SERVER], 60), ["crit b"]);
-    let cursors = &mailbox.world.state.facts.delivery_cursors;
-    assert!(cursors.values().all(|cursor| cursor.alerts.is_empty()));
-    mailbox.change_leader();
-    assert_eq!(
-        mailbox.change(&[SERVER], 60),
-        ["ended event, still warning b/s"]
-    );
 }
 
 #[test]

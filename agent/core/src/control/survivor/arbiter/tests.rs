@@ -1,7 +1,6 @@
 //! Cases that the simulation's scenarios are too short for, or do not model.
 
 use super::*;
-use crate::base::version::RecordVersion;
 use crate::control::survivor::PathTest;
 use crate::testing::{at_ms, node};
 
@@ -70,34 +69,23 @@ fn a_survivor_elected_after_yielding_skips_the_probe() {
     }
 }
 
-fn timing(failover_timeout: u64, version: u32) -> SegmentTiming {
-    SegmentTiming::at_version(
-        Duration::from_millis(failover_timeout),
-        RecordVersion(version),
-    )
+fn timing(failover_timeout: u64) -> SegmentTiming {
+    SegmentTiming::of(Duration::from_millis(failover_timeout))
 }
 
 #[test]
 fn each_wait_outlasts_the_lease_of_every_member() {
     for timeout in (50..60_000).step_by(50) {
-        let (before, after) = (timing(timeout, 3), timing(timeout, 4));
-        let lease_of_0_4 = Duration::from_millis(timeout.max(250)) * 4;
-        assert!(before.leader_wait > lease_of_0_4 && before.survivor_wait >= lease_of_0_4 * 2);
-        for owner in [before, after] {
-            assert!(owner.lease <= lease_of_0_4);
-            assert!(after.leader_wait >= owner.lease * 5 / 4);
-            assert!(after.survivor_wait >= owner.beacon_validity + owner.lease / 4);
-            assert!(owner.lease > Duration::from_millis(timeout) + owner.round * 2);
-        }
+        let timing = timing(timeout);
+        assert!(timing.leader_wait >= timing.lease * 5 / 4);
+        assert!(timing.survivor_wait >= timing.beacon_validity + timing.lease / 4);
+        assert!(timing.lease > Duration::from_millis(timeout) + timing.round * 2);
     }
 }
 
 /// A node with the `wan` timing that has heard the owner at 10 s.
 fn standby() -> Arbiter {
-    let (mut arbiter, at) = (
-        Arbiter::new(at_ms(0), timing(2000, 4), false),
-        at_ms(10_000),
-    );
+    let (mut arbiter, at) = (Arbiter::new(at_ms(0), timing(2000), false), at_ms(10_000));
     arbiter.on_beacon(at, &beacon(2, Standby), &beacon(1, Owner), Some(at));
     arbiter
 }
@@ -179,7 +167,7 @@ fn a_candidate_that_is_elected_during_its_first_round_takes_the_shorter_wait() {
         ("a restarted wait", 2000, true, 11_200, Ready),
         ("an unanswered round", 2000, false, 11_500, Ready),
     ] {
-        let mut arbiter = Arbiter::new(at_ms(0), timing(failover_timeout, 5), false);
+        let mut arbiter = Arbiter::new(at_ms(0), timing(failover_timeout), false);
         let began = at_ms(11_000);
         arbiter.preserve_waits(began, true);
         arbiter.set_role(began, Candidate, 1);

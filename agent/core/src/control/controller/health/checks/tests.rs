@@ -1,19 +1,19 @@
 //! Tests of the check schedule and of which observers count.
 
 use super::*;
-use crate::base::version::RecordVersion;
 use crate::model::check::{CheckClose, CheckKind, LOST_AFTER};
 use crate::model::{AdminState, AgentCheck, SeenBy};
 use crate::state::ClusterState;
 use crate::state::command::{AdminTarget, Command};
 use crate::state::events::EventKind;
 use crate::testing::{
-    apply, backend, check, config, configure, member, node, server, set_admin, state_with,
+    apply, backend, check, config, configure, member, new_cluster, node, server, set_admin,
+    state_with,
 };
 use std::sync::Arc;
 
 fn one_server() -> Arc<Facts> {
-    let mut state = ClusterState::default();
+    let mut state = new_cluster();
     let kind = CheckKind::Tcp {
         port: Some(5022),
         close: CheckClose::Rst,
@@ -54,7 +54,7 @@ fn on_a_node(check: Check, more: impl FnOnce(&mut crate::model::Server)) -> Arc<
     more(&mut servers[0]);
     let mut config = config(vec![backend("b", servers)]);
     config.backends[0].check = Some(check);
-    let mut state = ClusterState::default();
+    let mut state = new_cluster();
     apply(&mut state, Command::AddMember(member(1)));
     apply(&mut state, configure(config))
 }
@@ -286,8 +286,7 @@ fn recovered_server_stays_down_during_warmup() {
 /// A cluster whose server has a warm-up of a minute, is in maintenance from second 10 and is ready
 /// again at second 500.
 fn after_maintenance() -> (ClusterState, Checks, HealthTimes, ServerId) {
-    let mut facts = on_a_node(tcp(SeenBy::Owner), |s| s.warmup = Duration::from_secs(60));
-    Arc::make_mut(&mut facts).active_version = RecordVersion(2);
+    let facts = on_a_node(tcp(SeenBy::Owner), |s| s.warmup = Duration::from_secs(60));
     let (mut checks, id) = taken_over(&facts);
     let (mut state, mut learned) = (state_with(&facts), HealthTimes::default());
     for (seconds, admin) in [(10, AdminState::Maintenance), (500, AdminState::Ready)] {
@@ -361,7 +360,7 @@ fn a_server_that_fails_after_maintenance_is_reported_down() {
 /// server can still fail there.
 #[test]
 fn new_owner_continues_the_warmup() {
-    let mut state = ClusterState::default();
+    let mut state = new_cluster();
     let mut config = (*on_a_node(tcp(SeenBy::Owner), |_| {}).config).clone();
     config.backends[0].servers[0].warmup = Duration::from_secs(120);
     apply(&mut state, Command::AddMember(member(1)));
@@ -517,7 +516,7 @@ fn check_counters_span_all_terms() {
     fails(&mut checks, 5);
     assert_eq!(checks.counted()[&id].failures, 1);
     let at = |down: Option<u64>, up: Option<u64>| {
-        let mut state = ClusterState::default();
+        let mut state = new_cluster();
         let mut facts = apply(&mut state, configure((*before.config).clone()));
         let changes = [(down, false), (up, true)];
         for (at, up) in changes.iter().filter_map(|(at, up)| Some(((*at)?, *up))) {

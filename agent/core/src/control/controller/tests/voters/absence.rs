@@ -1,16 +1,8 @@
 //! Tests of the voters during a planned absence.
 
 use super::*;
-use crate::base::version::RecordVersion;
 
 impl Led {
-    fn at_version(mut self, version: u32) -> Led {
-        let mut facts = self.node.c.facts().clone();
-        Arc::make_mut(&mut facts).active_version = RecordVersion(version);
-        self.node.feed(Event::Applied(facts));
-        self
-    }
-
     fn stops(&mut self, node: u8) {
         self.stopping.push(node);
         self.pass(200);
@@ -19,7 +11,7 @@ impl Led {
 }
 
 fn three() -> Led {
-    Led::of(&[1, 2, 3], &[]).at_version(4)
+    Led::of(&[1, 2, 3], &[])
 }
 
 #[test]
@@ -48,12 +40,11 @@ fn a_clean_stop_does_not_excuse_a_later_crash() {
 }
 
 #[test]
-fn an_explicit_timeout_an_older_agent_or_a_spare_node_ends_the_wait() {
+fn an_explicit_timeout_or_a_spare_node_ends_the_wait() {
     let explicit = Led::within(&[1, 2, 3], &[], Some(Duration::from_secs(60)));
     for (mut led, voters) in [
-        (explicit.at_version(4), set(&[1])),
-        (three().at_version(3), set(&[1])),
-        (Led::of(&[1, 2, 3], &[4]).at_version(4), set(&[1, 2, 4])),
+        (explicit, set(&[1])),
+        (Led::of(&[1, 2, 3], &[4]), set(&[1, 2, 4])),
     ] {
         led.stops(3);
         led.pass(MINUTE + 1000);
@@ -64,7 +55,7 @@ fn an_explicit_timeout_an_older_agent_or_a_spare_node_ends_the_wait() {
 #[test]
 fn a_second_stop_shrinks_the_voters_unless_a_timeout_is_set() {
     for seconds in [None, Some(0), Some(3600)] {
-        let mut led = Led::within(&[1, 2, 3], &[], seconds.map(Duration::from_secs)).at_version(4);
+        let mut led = Led::within(&[1, 2, 3], &[], seconds.map(Duration::from_secs));
         led.dies(3);
         led.pass(1000);
         led.stops(2);
