@@ -1,7 +1,7 @@
 //! Generated gRPC messages and services: `consensus` between nodes, `control` for administration.
 //!
-//! Every public item of this crate stays in all later releases. New wording and policy therefore
-//! belong in an internal crate, such as `ha-admin-client`.
+//! Other programs depend on this crate, so new wording and policy belong in an internal crate, such
+//! as `ha-admin-client`.
 
 #![forbid(unsafe_code)]
 

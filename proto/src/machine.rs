@@ -68,15 +68,6 @@ impl<'a> Machine<'a> {
         })
     }
 
-    /// Says why the machine's servers cannot all be found, if that is so.
-    pub fn limitation(&self) -> Option<&'static str> {
-        let is_unknown =
-            |s: &ServerStatus| s.node.is_empty() && s.own_admin() == AdminMode::Unknown;
-        self.status.servers.iter().any(is_unknown).then_some(
-            "the leader runs an older release, which cannot tell the machine of a server without a node: upgrade it, or use `ha-cli drain` and `ha-cli ready` for each server",
-        )
-    }
-
     /// The targets that together cover the machine, whatever its state: its node, and the address of
     /// its other servers.
     pub fn targets(&self) -> Vec<String> {
@@ -164,7 +155,7 @@ impl<'a> Machine<'a> {
         // A survivor can return a machine, but cannot empty one.
         let is_known =
             is_from_leader || (status.is_from_survivor() && self.return_requests().is_empty());
-        if !is_known || self.limitation().is_some() {
+        if !is_known {
             MachinePhase::Unknown
         } else if self.return_requests().is_empty() {
             match self.awaited(|_| String::new()).is_empty() {
@@ -199,8 +190,7 @@ impl<'a> Machine<'a> {
         let name = &self.name;
         match self.phase() {
             MachinePhase::Unknown => {
-                let why = self.limitation().unwrap_or("the leader does not answer");
-                format!("{name} is in an unknown state, because {why}")
+                format!("{name} is in an unknown state, because the leader does not answer")
             }
             MachinePhase::InService => {
                 let out: Vec<_> = self
@@ -444,13 +434,11 @@ mod tests {
     }
 
     #[test]
-    fn an_older_leader_never_shows_a_machine_as_empty() {
+    fn a_server_at_the_address_of_an_empty_node_keeps_the_machine_in_service() {
         let mut status = cluster();
         status.nodes[0].admin = "maint".into();
-        let phase = |status: &StatusReply| Machine::find(status, "node-1").expect("a node").phase();
-        assert_eq!(phase(&status), MachinePhase::PartlyInService);
-        (status.servers[1].host, status.servers[1].own_admin) = Default::default();
-        assert_eq!(phase(&status), MachinePhase::Unknown);
+        let machine = Machine::find(&status, "node-1").expect("a node");
+        assert_eq!(machine.phase(), MachinePhase::PartlyInService);
     }
 
     #[test]

@@ -87,7 +87,7 @@ pub enum AdminMode {
     Ready,
     Drain,
     Maintenance,
-    /// The agent is too old to report it, or reports a state from a later release.
+    /// A state from a later release.
     Unknown,
 }
 

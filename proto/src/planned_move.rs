@@ -10,7 +10,6 @@ impl StatusReply {
         let why = match &node.planned_move {
             Some(effect) if effect.keeps_connections => return None,
             Some(effect) => effect.why_not.as_str(),
-            None if self.cut_off.is_empty() => "the leader runs an older release",
             None => "no leader with quorum answers",
         };
         Some((self.proxied_sessions().saturating_sub(self.flows), why))

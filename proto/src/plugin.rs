@@ -67,7 +67,7 @@ fn summary(status: &StatusReply) -> String {
 }
 
 /// Returns the label, value and maximum of each performance data item.
-fn performance_data(status: &StatusReply) -> [(&'static str, u64, Option<u64>); 6] {
+fn performance_data(status: &StatusReply) -> [(&'static str, u64, Option<u64>); 5] {
     let count = |n: usize| n as u64;
     let nodes = status
         .nodes
@@ -82,7 +82,6 @@ fn performance_data(status: &StatusReply) -> [(&'static str, u64, Option<u64>); 
         ("nodes", count(nodes), Some(count(status.nodes.len()))),
         ("servers", count(servers), Some(count(are_up.len()))),
         ("sessions", status.sessions, None),
-        ("may_die", tolerance.into(), None),
         ("warnings", count(status.warnings.len()), None),
         ("fault_tolerance", tolerance.into(), None),
     ]
@@ -119,16 +118,17 @@ mod tests {
         };
         assert_eq!(
             plugin_line(&status),
-            "OK: VIP owner node-1, 2 of 2 nodes, 1 of 1 servers up | nodes=2;;;0;2 servers=1;;;0;1 sessions=42;;;0; may_die=1;;;0; warnings=0;;;0; fault_tolerance=1;;;0;"
+            "OK: VIP owner node-1, 2 of 2 nodes, 1 of 1 servers up | nodes=2;;;0;2 servers=1;;;0;1 sessions=42;;;0; warnings=0;;;0; fault_tolerance=1;;;0;"
         );
         status.nodes[1].state = "unreachable".into();
         status.warnings.push("node-2 is unreachable".into());
         status.warnings.push("a | b\nc".into());
+        status.advisories = status.warnings.clone();
         assert_eq!(
             plugin_line(&status),
-            "WARNING: node node-2 is unreachable; a / b/c | nodes=1;;;0;2 servers=1;;;0;1 sessions=42;;;0; may_die=1;;;0; warnings=2;;;0; fault_tolerance=1;;;0;"
+            "WARNING: node node-2 is unreachable; a / b/c | nodes=1;;;0;2 servers=1;;;0;1 sessions=42;;;0; warnings=2;;;0; fault_tolerance=1;;;0;"
         );
-        status.warnings = vec!["w".repeat(5000)];
+        status.advisories = vec!["w".repeat(5000)];
         assert!(plugin_line(&status).len() < 1024);
         status.cut_off = "no quorum on node-1".into();
         assert_eq!(plugin_line(&status), "CRITICAL: no quorum on node-1");

@@ -1,8 +1,7 @@
-//! The problems of a status, also from an agent that does not group its conditions.
+//! The problems of a status.
 
 use crate::control::{Condition, Problem, StatusReply};
 use crate::{Service, Verdict};
-use std::collections::BTreeSet;
 
 impl Problem {
     /// The kind for members that have not rejoined since a recovery.
@@ -53,30 +52,11 @@ impl Condition {
 }
 
 impl StatusReply {
-    /// The problems. From an agent before 0.5, each condition and each warning is one.
-    pub fn current_problems(&self) -> Vec<Problem> {
-        if self.reports_problems {
-            return self.problems.clone();
-        }
-        self.symptoms().into_iter().map(Problem::of).collect()
-    }
-
-    /// The conditions, and the warnings that say more than they do.
-    pub fn symptoms(&self) -> Vec<Condition> {
-        let known = BTreeSet::from_iter(self.conditions.iter().map(|c| c.text.as_str()));
-        let is_new = |text: &&String| !known.contains(text.as_str());
-        let warnings = self.other_warnings().iter().filter(is_new).cloned();
-        self.conditions
-            .iter()
-            .cloned()
-            .chain(warnings.map(Condition::advisory))
-            .collect()
-    }
-
-    /// Like [`StatusReply::current_problems`], but begins with the findings of the [`Verdict`] if no
-    /// problem is severe enough to explain it.
+    /// The problems, after the findings of the [`Verdict`] if no problem is severe enough to explain
+    /// it.
     pub fn problems_with_findings(&self) -> Vec<Problem> {
-        let (mut problems, verdict) = (self.current_problems(), Verdict::without_conditions(self));
+        let mut problems = self.problems.clone();
+        let verdict = Verdict::without_conditions(self);
         let severity = match verdict.service {
             Service::Well | Service::Degraded => "warning",
             Service::None | Service::CutOff | Service::Unknown => "crit",

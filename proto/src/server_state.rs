@@ -189,12 +189,6 @@ impl ServerStatus {
         self.is_up() && self.direct_problem().is_none()
     }
 
-    /// Whether the server [serves clients](Self::serves_clients) and [has returned](Self::has_returned).
-    /// Programs that were written for earlier releases use it.
-    pub fn is_serving(&self) -> bool {
-        self.serves_clients() && self.has_returned()
-    }
-
     /// Whether the server is DOWN by design, because its backend has its `expected_up` servers.
     pub fn is_passive(&self) -> bool {
         self.role == "passive"

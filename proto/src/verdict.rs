@@ -75,7 +75,7 @@ impl Finding {
 fn evaluate(status: &StatusReply) -> (Service, Vec<Finding>) {
     let quorum_loss = || Finding {
         text: status.cut_off.clone(),
-        is_condition: has_quorum_condition(status),
+        is_condition: status.conditions.iter().any(|c| c.kind == "quorum-lost"),
     };
     if !status.knows_owner() {
         return (Service::CutOff, vec![quorum_loss()]);
@@ -112,8 +112,7 @@ struct StatusWithHealth<'a> {
 }
 
 impl StatusReply {
-    /// The JSON form, with the verdict as `health`. The reader derives that key, so the status of an
-    /// older agent has it too.
+    /// The JSON form, with the verdict as `health`.
     pub fn with_health(&self) -> impl serde::Serialize + '_ {
         StatusWithHealth {
             health: Verdict::of(self).service.word().to_ascii_lowercase(),
@@ -128,14 +127,6 @@ impl StatusReply {
         let no_owner = self.conditions.iter().filter(|c| c.kind == "vip-down");
         no_owner.map(|c| c.since_ms).chain(no_leader).max()
     }
-
-    /// The warnings that may say more than the conditions.
-    pub fn other_warnings(&self) -> &[String] {
-        match self.warnings_are_classified {
-            true => &self.advisories,
-            false => &self.warnings,
-        }
-    }
 }
 
 /// Lists the outages.
@@ -144,7 +135,7 @@ fn outages(status: &StatusReply) -> Vec<Finding> {
     let mut found: Vec<_> = critical.map(Finding::condition).collect();
     if status.holder.is_empty() && !status.virtual_ips.is_empty() {
         if !has_condition(status, "vip-down", "") {
-            // Agents without conditions usually have the cause among the warnings.
+            // The condition may follow later, and a warning usually has the cause.
             found.push(Finding::other("no node owns the virtual IPs".to_owned()));
             add_warnings(&mut found, status);
         }
@@ -161,27 +152,20 @@ fn has_condition(status: &StatusReply, kind: &str, subject: &str) -> bool {
     conditions.any(|c| c.kind == kind && c.subject == subject)
 }
 
-fn has_quorum_condition(status: &StatusReply) -> bool {
-    status.conditions.iter().any(|c| c.kind == "quorum-lost")
-}
-
-/// Agents before 0.4.0 have warnings that are not conditions, and only their text tells them apart.
 fn add_warnings(found: &mut Vec<Finding>, status: &StatusReply) {
-    let repeats_condition = |warning: &String| {
-        status.conditions.iter().any(|c| c.text == *warning)
-            || (*warning == status.cut_off && has_quorum_condition(status))
+    // Only a leader with quorum separates the advisories from the other warnings.
+    let warnings = match status.cut_off.is_empty() {
+        true => &status.advisories,
+        false => &status.warnings,
     };
-    for warning in status.other_warnings() {
+    for warning in warnings {
         // An unreachable node is also among the warnings.
         let of_node = format!("node {warning}");
         if found
             .iter()
             .all(|f| f.text != *warning && f.text != of_node)
         {
-            found.push(Finding {
-                text: warning.clone(),
-                is_condition: !status.warnings_are_classified && repeats_condition(warning),
-            });
+            found.push(Finding::other(warning.clone()));
         }
     }
 }
@@ -270,6 +254,18 @@ mod tests {
     }
 
     #[test]
+    fn a_survivor_has_its_advisories_among_the_warnings() {
+        let status = StatusReply {
+            cut_off: "no quorum".into(),
+            survivor: "node-1".into(),
+            answered_by: "node-1".into(),
+            warnings: vec!["slow disk".into()],
+            ..healthy()
+        };
+        assert_eq!(Verdict::of(&status).findings, ["slow disk"]);
+    }
+
+    #[test]
     fn the_verdict_reflects_the_worst_problem() {
         type Change = fn(&mut StatusReply);
         let rows: [(Change, Service, &str); 9] = [
@@ -286,7 +282,7 @@ mod tests {
                 "node node-1 is unreachable",
             ),
             (
-                |s| s.warnings.push("two voters".into()),
+                |s| s.advisories.push("two voters".into()),
                 Service::Degraded,
                 "two voters",
             ),
