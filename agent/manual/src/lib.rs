@@ -6,8 +6,7 @@
 #![forbid(unsafe_code)]
 
 /// The URL, the HTML and the plain text of each page. The text has a line for each section, in
-/// which tabs separate the anchor, the heading and the words. A page that has moved has only a link
-/// and no text, so that no search finds it.
+/// which tabs separate the anchor, the heading and the words.
 pub static PAGES: &[(&str, &str, &str)] = include!(concat!(env!("OUT_DIR"), "/pages.rs"));
 
 /// The URL, the media type and the content of each picture that a page shows.
