@@ -1,11 +1,13 @@
 //! IP networks and host names. A network is `10.9.0.0/16`, `10.9.0.0/255.255.0.0` or one address.
 
 use super::text::is_control;
+use ipnet::IpNet;
 use serde::Serialize;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::str::FromStr;
 
+/// Records store these fields, and replicated maps are sorted by them in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct Network {
     /// The first address; its host bits are zero.
@@ -61,8 +63,7 @@ pub enum ParseNetworkError {
 
 /// The prefix length of a netmask, or `None` if its bits are not contiguous.
 pub fn netmask_prefix(netmask: Ipv4Addr) -> Option<u8> {
-    let bits = netmask.to_bits();
-    (bits.leading_ones() == bits.count_ones()).then_some(bits.count_ones() as u8)
+    ipnet::ipv4_mask_to_prefix(netmask).ok()
 }
 
 /// Parses `ADDRESS`, `ADDRESS/LENGTH` or `ADDRESS/NETMASK`. The address may have host bits.
@@ -165,22 +166,10 @@ impl fmt::Display for Network {
 /// The client's address cut to the leading `v4` or `v6` bits. IPv4 clients that arrive on an IPv6
 /// socket (`::ffff:a.b.c.d`) count as IPv4.
 pub fn mask(client: IpAddr, v4: u8, v6: u8) -> IpAddr {
-    match client.to_canonical() {
-        IpAddr::V4(a) => IpAddr::V4(
-            (u32::from(a)
-                & u32::MAX
-                    .checked_shl(32 - u32::from(v4.min(32)))
-                    .unwrap_or(0))
-            .into(),
-        ),
-        IpAddr::V6(a) => IpAddr::V6(
-            (u128::from(a)
-                & u128::MAX
-                    .checked_shl(128 - u32::from(v6.min(128)))
-                    .unwrap_or(0))
-            .into(),
-        ),
-    }
+    let client = client.to_canonical();
+    let prefix = if client.is_ipv4() { v4 } else { v6 };
+    // A prefix that is too long keeps the whole address.
+    IpNet::new(client, prefix).map_or(client, |network| network.network())
 }
 
 /// Accepts a resolvable name. A numeric last label indicates a mistyped IP address.
@@ -278,6 +267,23 @@ mod tests {
                 "{network} {outside}"
             );
         }
+    }
+
+    #[test]
+    fn a_mask_may_keep_no_bit_or_all_bits() {
+        for (client, v4, v6, masked) in [
+            ("10.9.8.7", 0, 128, "0.0.0.0"),
+            ("10.9.8.7", 33, 0, "10.9.8.7"),
+            ("::ffff:10.9.8.7", 23, 128, "10.9.8.0"),
+            ("fd00::7", 32, 0, "::"),
+            ("fd00::7", 0, 127, "fd00::6"),
+            ("fd00::7", 0, 255, "fd00::7"),
+        ] {
+            assert_eq!(mask(client.parse().unwrap(), v4, v6).to_string(), masked);
+        }
+        assert_eq!(netmask_prefix(Ipv4Addr::UNSPECIFIED), Some(0));
+        assert_eq!(netmask_prefix(Ipv4Addr::BROADCAST), Some(32));
+        assert_eq!(netmask_prefix(Ipv4Addr::new(255, 0, 255, 0)), None);
     }
 
     #[test]

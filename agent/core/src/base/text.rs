@@ -5,7 +5,7 @@ mod walk;
 pub use walk::{InvalidText, validate_strings};
 
 use std::borrow::Cow;
-use std::fmt::Write as _;
+use std::fmt::{Display, Write as _};
 
 /// The maximum size in bytes of a one-line text, such as a reason or a name.
 pub const TEXT_MAX: usize = 1024;
@@ -72,6 +72,16 @@ pub fn abbreviated(text: &str, max: usize) -> String {
     }
 }
 
+/// Joins the first `max` items with commas, and counts the others: `a, b and 3 more`.
+pub fn listed(items: impl IntoIterator<Item = impl Display>, max: usize) -> String {
+    let mut items = items.into_iter();
+    let shown = Vec::from_iter(items.by_ref().take(max).map(|item| item.to_string())).join(", ");
+    match items.count() {
+        0 => shown,
+        more => format!("{shown} and {more} more"),
+    }
+}
+
 fn escaped(text: &str, wrong: impl Fn(char) -> bool) -> Cow<'_, str> {
     let mut out = String::with_capacity(text.len() + 16);
     for c in text.chars() {
@@ -97,6 +107,12 @@ mod tests {
             truncate_chars(&mut text, max);
             assert_eq!(text, kept);
         }
+    }
+
+    #[test]
+    fn a_list_counts_the_items_that_it_omits() {
+        let lists = [0, 1, 2, 5].map(|length| listed(1..=length, 2));
+        assert_eq!(lists, ["", "1", "1, 2", "1, 2 and 3 more"]);
     }
 
     #[test]
