@@ -3,14 +3,12 @@
 //! UTF-8 and UTF-16 with a byte order mark give the same text as plain UTF-8. Line endings are left
 //! to the parsers, because they are data in a TOML string and in a file that a hook writes back.
 
+use encoding_rs::{UTF_16BE, UTF_16LE};
+use encoding_rs_io::DecodeReaderBytesBuilder;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
 use std::{error, fmt};
-
-/// The number of bytes from which the encoding is detected.
-const SAMPLE: usize = 64;
-const SAVE_AS_UTF8: &str = "save the file as UTF-8";
 
 /// The encoding of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,21 +20,12 @@ pub enum Encoding {
 }
 
 impl Encoding {
-    /// Returns the encoding and the length of the byte order mark. Without a mark, UTF-16 is a
-    /// guess from the zero bytes that it gives Latin letters.
+    /// Returns the encoding that the byte order mark states, and the length of the mark.
     pub fn detect(bytes: &[u8]) -> (Encoding, usize) {
-        let (pairs, _) = bytes[..bytes.len().min(SAMPLE)].as_chunks::<2>();
-        let is_mostly_zero = |half: usize| {
-            let zero = pairs.iter().filter(|p| p[half] == 0 && p[1 - half] != 0);
-            zero.count() * 2 > pairs.len()
-        };
-        match bytes {
-            [0xef, 0xbb, 0xbf, ..] => (Encoding::Bytes, 3),
-            [0xff, 0xfe, ..] => (Encoding::Utf16Le, 2),
-            [0xfe, 0xff, ..] => (Encoding::Utf16Be, 2),
-            _ if is_mostly_zero(1) => (Encoding::Utf16Le, 0),
-            _ if is_mostly_zero(0) => (Encoding::Utf16Be, 0),
-            _ => (Encoding::Bytes, 0),
+        match encoding_rs::Encoding::for_bom(bytes) {
+            Some((marked, length)) if marked == UTF_16LE => (Encoding::Utf16Le, length),
+            Some((marked, length)) if marked == UTF_16BE => (Encoding::Utf16Be, length),
+            other => (Encoding::Bytes, other.map_or(0, |(_, length)| length)),
         }
     }
 
@@ -45,24 +34,17 @@ impl Encoding {
     /// # Errors
     /// The bytes are not valid UTF-16.
     pub fn decode(self, bytes: &[u8]) -> Result<Vec<u8>, ReadError> {
-        let unit = match self {
+        let utf16 = match self {
             Encoding::Bytes => return Ok(bytes.to_vec()),
-            Encoding::Utf16Le => u16::from_le_bytes,
-            Encoding::Utf16Be => u16::from_be_bytes,
+            Encoding::Utf16Le => UTF_16LE,
+            Encoding::Utf16Be => UTF_16BE,
         };
-        let (pairs, rest) = bytes.as_chunks::<2>();
-        let invalid = |before: &str| ReadError::after(before.as_bytes(), "invalid UTF-16".into());
-        let mut text = String::with_capacity(pairs.len());
-        for c in char::decode_utf16(pairs.iter().copied().map(unit)) {
-            text.push(c.map_err(|_| invalid(&text))?);
-        }
-        match rest {
-            [] => Ok(text.into_bytes()),
-            _ => Err(invalid(&text)),
-        }
+        let text = utf16.decode_without_bom_handling_and_without_replacement(bytes);
+        let text = text.ok_or_else(|| ReadError::encoding(0, "invalid UTF-16"))?;
+        Ok(text.into_owned().into_bytes())
     }
 
-    /// Reverses [`Encoding::decode`].
+    /// Reverses [`Encoding::decode`]. `encoding_rs` cannot write UTF-16.
     pub fn encode(self, text: &[u8]) -> Vec<u8> {
         let bytes = match self {
             Encoding::Bytes => return text.to_vec(),
@@ -87,12 +69,11 @@ pub enum ReadError {
 }
 
 impl ReadError {
-    /// An encoding error in the line that follows the text `before`.
-    fn after(before: &[u8], found: String) -> ReadError {
+    fn encoding(line: usize, found: &str) -> ReadError {
         ReadError::Content {
-            line: before.iter().filter(|b| **b == b'\n').count() + 1,
-            found,
-            remedy: SAVE_AS_UTF8,
+            line,
+            found: found.to_owned(),
+            remedy: "save the file as UTF-8",
         }
     }
 }
@@ -147,23 +128,30 @@ pub fn open_argument(path: &Path) -> io::Result<Box<dyn Read>> {
 /// # Errors
 /// The source is unreadable, too large, or UTF-16 that is invalid or has no byte order mark.
 pub fn read_bytes(source: impl Read, max: usize) -> Result<Vec<u8>, ReadError> {
-    let saved = read_saved(source, max)?;
-    let (encoding, mark) = certain_encoding(&saved)?;
-    let text = encoding.decode(&saved[mark..])?;
+    let text = decode(&read_saved(source, max)?)?;
     if text.len() > max {
         return Err(too_large(max));
     }
     Ok(text)
 }
 
-/// Like [`Encoding::detect`], but refuses to guess.
-fn certain_encoding(saved: &[u8]) -> Result<(Encoding, usize), ReadError> {
+/// Removes the byte order mark, and converts UTF-16 to UTF-8.
+///
+/// # Errors
+/// The text is UTF-16 that is invalid or has no byte order mark.
+pub fn decode(saved: &[u8]) -> Result<Vec<u8>, ReadError> {
+    refuse_unmarked_utf16(saved)?;
     let (encoding, mark) = Encoding::detect(saved);
-    if encoding != Encoding::Bytes && mark == 0 {
+    encoding.decode(&saved[mark..])
+}
+
+/// Such a file can be valid UTF-8, so a parser would only complain about its first character.
+fn refuse_unmarked_utf16(start: &[u8]) -> Result<(), ReadError> {
+    if matches!(start, [1..=255, 0, ..] | [0, 1..=255, ..]) {
         let found = "zero bytes, as in UTF-16 without a byte order mark";
-        return Err(ReadError::after(b"", found.to_owned()));
+        return Err(ReadError::encoding(1, found));
     }
-    Ok((encoding, mark))
+    Ok(())
 }
 
 /// Reads the undecoded bytes of a text that has at most `max` bytes in UTF-8.
@@ -182,8 +170,7 @@ pub fn read_saved(source: impl Read, max: usize) -> Result<Vec<u8>, ReadError> {
 /// Reads a log of any length, and holds only one line in memory.
 pub struct LineReader {
     source: Box<dyn BufRead>,
-    encoding: Encoding,
-    /// The limit for one line, in bytes as saved.
+    /// The limit for one line, in bytes of UTF-8.
     line_max: usize,
     number: usize,
 }
@@ -191,51 +178,34 @@ pub struct LineReader {
 impl LineReader {
     /// # Errors
     /// The source is unreadable, or is UTF-16 without a byte order mark.
-    pub fn new(mut source: impl Read + 'static, line_max: usize) -> Result<LineReader, ReadError> {
-        let mut head = Vec::new();
-        (&mut source).take(SAMPLE as u64).read_to_end(&mut head)?;
-        let (encoding, mark) = certain_encoding(&head)?;
-        let head = io::Cursor::new(head.split_off(mark));
+    pub fn new(source: impl Read + 'static, line_max: usize) -> Result<LineReader, ReadError> {
+        let mut decoder = DecodeReaderBytesBuilder::new();
+        let mut source = BufReader::new(decoder.strip_bom(true).build(source));
+        refuse_unmarked_utf16(source.fill_buf()?)?;
         Ok(LineReader {
-            source: Box::new(BufReader::new(head.chain(source))),
-            encoding,
+            source: Box::new(source),
             line_max,
             number: 0,
         })
     }
 
-    /// Returns the next line without its line feed. Bytes in a code page are replaced.
+    /// Returns the next line without its line feed. Invalid characters are replaced.
     ///
     /// # Errors
-    /// The source is unreadable, or the line is too long or invalid UTF-16.
+    /// The source is unreadable, or the line is too long.
     pub fn next_line(&mut self) -> Result<Option<String>, ReadError> {
         self.number += 1;
-        let line_feed = self.encoding.encode(b"\n");
         let mut source = (&mut self.source).take(self.line_max as u64 + 1);
-        let mut saved = Vec::new();
-        while !saved.ends_with(&line_feed) && source.read_until(b'\n', &mut saved)? > 0 {
-            // In UTF-16, this byte can be either half of another character, so complete the unit.
-            let missing = saved.len() % line_feed.len();
-            (&mut source).take(missing as u64).read_to_end(&mut saved)?;
+        let mut line = Vec::new();
+        if source.read_until(b'\n', &mut line)? > self.line_max {
+            return Err(ReadError::Content {
+                line: self.number,
+                found: format!("more than {} bytes in one line", self.line_max),
+                remedy: "check the path: no log has such a line",
+            });
         }
-        if saved.is_empty() {
-            return Ok(None);
-        }
-        let error = |found, remedy| ReadError::Content {
-            line: self.number,
-            found,
-            remedy,
-        };
-        if saved.len() > self.line_max {
-            let found = format!("more than {} bytes in one line", self.line_max);
-            return Err(error(found, "check the path: no log has such a line"));
-        }
-        let line = saved.strip_suffix(line_feed.as_slice()).unwrap_or(&saved);
-        let line = self
-            .encoding
-            .decode(line)
-            .map_err(|_| error("invalid UTF-16".to_owned(), SAVE_AS_UTF8))?;
-        Ok(Some(String::from_utf8_lossy(&line).into_owned()))
+        let text = String::from_utf8_lossy(line.strip_suffix(b"\n").unwrap_or(&line));
+        Ok((!line.is_empty()).then(|| text.into_owned()))
     }
 }
 
@@ -247,7 +217,7 @@ pub fn utf8(text: Vec<u8>) -> Result<String, ReadError> {
     String::from_utf8(text).map_err(|error| {
         let before = &error.as_bytes()[..error.utf8_error().valid_up_to()];
         let found = "text that is not UTF-8, probably in a Windows code page such as 1252 (ANSI)";
-        ReadError::after(before, found.to_owned())
+        ReadError::encoding(before.split(|b| *b == b'\n').count(), found)
     })
 }
 
@@ -291,17 +261,28 @@ mod tests {
     }
 
     #[test]
-    fn an_ambiguous_encoding_is_reported_with_its_line() {
+    fn any_other_encoding_is_refused_with_its_cause() {
         for (saved, message) in [
             (&b"a\n# B\xfcro\n"[..], "line 2: found text that is not"),
             (b"a\0", "line 1: found zero bytes, as in UTF-16"),
             (b"\0a\0\n", "line 1: found zero bytes, as in UTF-16"),
-            (b"\xff\xfea", "line 1: found invalid UTF-16"),
-            (b"\xff\xfe\n\0\0\xd8a\0", "line 2: found invalid UTF-16"),
+            (b"\xff\xfea", "found invalid UTF-16"),
+            (b"\xff\xfe\n\0\0\xd8a\0", "found invalid UTF-16"),
         ] {
             let error = text(saved, 100).unwrap_err();
             assert!(error.starts_with(message), "{error}");
         }
+    }
+
+    #[test]
+    fn a_log_may_use_a_code_page_but_not_unmarked_utf16() {
+        for saved in [&b"B\xfcro\n\nend"[..], b"\xef\xbb\xbfB\xfcro\n\nend"] {
+            let mut reader = LineReader::new(saved, 16).unwrap();
+            let lines = Vec::from_iter(std::iter::from_fn(|| reader.next_line().unwrap()));
+            assert_eq!(lines, ["B\u{fffd}ro", "", "end"]);
+        }
+        let error = LineReader::new(&b"{\0}\0"[..], 16).err().unwrap();
+        assert!(error.to_string().contains("without a byte order mark"));
     }
 
     #[test]
