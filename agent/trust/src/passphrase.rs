@@ -4,10 +4,14 @@
 //!   "HA-BACKUP" format memory passes salt nonce | ciphertext, authenticated with the header
 //! ```
 
+mod old_backups;
+
+pub use old_backups::spellings;
+
 use crate::{TrustError, random};
 use argon2::{Algorithm, Argon2, Params, Version};
 use ha_core::model::PASSPHRASE_MIN;
-use ha_os::text::{self, Encoding, ReadError};
+use ha_os::text::{self, ReadError};
 use ring::aead;
 use std::fs::File;
 use std::io;
@@ -75,34 +79,35 @@ struct KdfCost {
 }
 
 /// Reads the passphrase from the first line of `file`, else from `HA_PASSPHRASE`, else from the
-/// terminal (`twice` for a new one).
+/// terminal. The passphrase of a new backup must be typed twice.
 ///
 /// # Errors
 /// Fails if the file is unreadable, there is no terminal, or the two entries differ.
-pub fn ask(file: Option<&Path>, twice: bool) -> Result<String, InputError> {
+pub fn ask(file: Option<&Path>, is_new: bool) -> Result<String, InputError> {
     if let Some(file) = file {
-        return from_file(file).map_err(|error| InputError::File {
+        return from_file(file, is_new).map_err(|error| InputError::File {
             file: file.to_owned(),
             error,
         });
     }
     if let Ok(passphrase) = std::env::var("HA_PASSPHRASE") {
-        let plain = text::trim_saved(&passphrase).to_owned();
-        return Ok(prefer_plain(plain, Some(passphrase)));
+        return Ok(text::trim_saved(&passphrase).to_owned());
     }
     let prompt = |text: &str| rpassword::prompt_password(text).map_err(InputError::NoPassphrase);
     let passphrase = prompt("passphrase: ")?;
-    if twice && prompt("repeat passphrase: ")? != passphrase {
+    if is_new && prompt("repeat passphrase: ")? != passphrase {
         return Err(InputError::Mismatch);
     }
     Ok(passphrase)
 }
 
-/// Accepts UTF-16 without a byte order mark too, because backups exist that were made with it.
-fn from_file(file: &Path) -> Result<String, ReadError> {
+fn from_file(file: &Path, is_new: bool) -> Result<String, ReadError> {
     let saved = Zeroizing::new(text::read_saved(File::open(file)?, FILE_MAX)?);
-    let (encoding, mark) = Encoding::detect(&saved);
-    let text = Zeroizing::new(text::utf8(encoding.decode(&saved[mark..])?)?);
+    let decoded = match is_new {
+        true => text::decode(&saved)?,
+        false => old_backups::decode(&saved)?,
+    };
+    let text = Zeroizing::new(text::utf8(decoded)?);
     // A blank line is skipped, unless it is long enough to have encrypted a backup.
     let is_passphrase = |line: &&str| !line.trim().is_empty() || check_length(line).is_ok();
     let line = text
@@ -113,64 +118,7 @@ fn from_file(file: &Path) -> Result<String, ReadError> {
             found: "no text".to_owned(),
             remedy: "write the passphrase on the file's first line",
         })?;
-    let plain = line.strip_suffix('\r').unwrap_or(line).to_owned();
-    Ok(prefer_plain(plain, undecoded_line(&saved)))
-}
-
-/// A passphrase that reaches the minimum length only with its byte order mark stays usable.
-fn prefer_plain(plain: String, undecoded: Option<String>) -> String {
-    let is_needed = |line: &String| check_length(&plain).is_err() && check_length(line).is_ok();
-    undecoded.filter(is_needed).unwrap_or(plain)
-}
-
-/// The passphrase that releases up to 0.2 took from a file.
-fn undecoded_line(saved: &[u8]) -> Option<String> {
-    Some(str::from_utf8(saved).ok()?.lines().next()?.to_owned())
-}
-
-/// Returns `passphrase`, followed by what releases up to 0.2 read when it was saved in other ways.
-/// Their backups are encrypted with the file's byte order mark, zero bytes or carriage return, or
-/// with the line ending of `HA_PASSPHRASE`.
-///
-/// The list also allows for the quotes and the final blank that `echo "WORDS" > FILE` writes in
-/// `cmd.exe`, whether that file made the backup or is to open it.
-pub fn spellings(passphrase: &str) -> Zeroizing<Vec<String>> {
-    let mut all = Zeroizing::new(vec![passphrase.to_owned()]);
-    for (mark, encoding) in [
-        ("\u{feff}", Encoding::Bytes),
-        ("", Encoding::Bytes),
-        ("", Encoding::Utf16Le),
-        ("", Encoding::Utf16Be),
-    ] {
-        for end in ["", "\n", "\r\n", "\r"] {
-            let text = Zeroizing::new(format!("{mark}{passphrase}{end}"));
-            let line = undecoded_line(&Zeroizing::new(encoding.encode(text.as_bytes())));
-            let line = line.filter(|line| !all.contains(line));
-            all.extend(line);
-        }
-    }
-    for mark in ["", "\u{feff}"] {
-        all.extend(["\n", "\r\n"].map(|end| format!("{mark}{passphrase}{end}")));
-    }
-    all.push(toggle_final_blank(passphrase));
-    let words = passphrase.strip_suffix(' ').unwrap_or(passphrase);
-    let other = match words
-        .strip_prefix('"')
-        .and_then(|rest| rest.strip_suffix('"'))
-    {
-        Some(unquoted) => unquoted.to_owned(),
-        None => format!("\"{words}\""),
-    };
-    all.extend([toggle_final_blank(&other), other]);
-    all
-}
-
-/// Adds or removes the blank that `echo WORDS > FILE` appends in `cmd.exe`.
-pub(crate) fn toggle_final_blank(text: &str) -> String {
-    match text.strip_suffix(' ') {
-        Some(without_blank) => without_blank.to_owned(),
-        None => format!("{text} "),
-    }
+    Ok(line.strip_suffix('\r').unwrap_or(line).to_owned())
 }
 
 /// Prompts on the terminal without echo.
@@ -263,6 +211,7 @@ fn key(passphrase: &str, cost: KdfCost, salt: &[u8]) -> Result<aead::LessSafeKey
 #[cfg(test)]
 mod tests {
     use super::*;
+    use ha_os::text::Encoding;
 
     #[test]
     fn a_saved_passphrase_equals_the_typed_one_and_opens_older_backups() {
@@ -277,6 +226,11 @@ mod tests {
                 for end in ["", "\n", "\r\n", "\r", "\r\nsecond line"] {
                     let saved = encoding.encode(format!("{mark}{typed}{end}").as_bytes());
                     assert_eq!(read(&saved).unwrap(), typed, "{saved:?}");
+                    let is_unmarked = encoding != Encoding::Bytes && mark.is_empty();
+                    match ask(Some(&file), true) {
+                        Ok(new) => assert!(new == typed && !is_unmarked, "{saved:?}"),
+                        Err(error) => assert!(is_unmarked, "{error}"),
+                    }
                     // This is how 0.2 read the file.
                     if let Ok(old) = std::fs::read_to_string(&file) {
                         let old = old.lines().next().unwrap().to_owned();
@@ -285,13 +239,11 @@ mod tests {
                 }
             }
         }
-        let echoed = read(format!("{typed} \r\n").as_bytes()).unwrap();
-        assert!(echoed.ends_with(' ') && spellings(typed).contains(&echoed));
-        assert!(spellings(&echoed).iter().any(|spelling| spelling == typed));
+        assert_eq!(spellings(typed)[0], typed);
+        // `echo` in cmd.exe writes the quotes and the final blank, so they count.
+        let echoed = format!("\"{typed}\" ");
+        assert_eq!(read(format!("{echoed}\r\n").as_bytes()).unwrap(), echoed);
         for end in ["\r\n", " \r\n"] {
-            let quoted = read(format!("\"{typed}\"{end}").as_bytes()).unwrap();
-            assert!(spellings(typed).contains(&quoted));
-            assert!(spellings(&quoted).iter().any(|spelling| spelling == typed));
             assert_eq!(read(format!("{end}{typed}").as_bytes()).unwrap(), typed);
             assert!(
                 read(end.as_bytes())
@@ -300,7 +252,9 @@ mod tests {
                     .contains("no text")
             );
         }
-        check_length(&read("\u{feff}eleven long".as_bytes()).unwrap()).unwrap();
+        // Up to release 0.7, the mark could make up the minimum length.
+        let short = "\u{feff}eleven long".to_owned();
+        assert!(spellings(&read(short.as_bytes()).unwrap()).contains(&short));
         let error = read(b"B\xfcro in a code page").unwrap_err().to_string();
         assert!(
             error.contains("line 1") && !error.contains("ro in"),

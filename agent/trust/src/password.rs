@@ -6,7 +6,6 @@
 //!
 //! [`hash`] and [`verify`] are slow by design, so callers run them on a low-priority thread.
 
-use crate::passphrase::toggle_final_blank;
 use crate::seal::SealKey;
 use crate::{TrustError, digest, random};
 use argon2::{Algorithm, Argon2, Params, Version};
@@ -109,7 +108,11 @@ pub fn verify(seal: &SealKey, user: &str, password: &str, stored: Option<&[u8]>)
     // The time that it takes to compare digests reveals nothing about the hash.
     let matches =
         |text: &str| derive(salt, text).is_ok_and(|derived| digest(&derived) == digest(&stored));
-    matches(password) || matches(&Zeroizing::new(toggle_final_blank(password)))
+    let other = Zeroizing::new(match password.strip_suffix(' ') {
+        Some(without_blank) => without_blank.to_owned(),
+        None => format!("{password} "),
+    });
+    matches(password) || matches(&other)
 }
 
 fn derive(salt: &[u8], password: &str) -> Result<Vec<u8>, TrustError> {
