@@ -123,23 +123,12 @@ async fn attempt(
             "action {name} is not a network channel and must be run by the agent"
         ))),
     };
-    outcome::edit_texts(&mut result, |text| sanitize(text, channel, sender));
+    outcome::edit_texts(&mut result, one_line);
     result
 }
 
-/// Makes an error safe for logs, status and the web UI. The errors of all channels pass here.
-fn sanitize(error: &str, channel: &NotifyChannel, sender: Sender<'_>) -> String {
-    let mut text = error.to_owned();
-    for secret in sender.secret.into_iter().chain(sender.proxy_password) {
-        let host = match &channel.to {
-            Destination::Mail { mailer: at, .. } | Destination::Syslog { at, .. } => {
-                host_and_port(at).ok().map(|(host, _)| host.to_owned())
-            }
-            Destination::Webhook { url } => webhook::public_host(url),
-            Destination::Action { .. } => None,
-        };
-        text = redact::redact(&text, secret, &host.unwrap_or_default());
-    }
+/// Makes an error fit for logs, status and the web UI. The errors of all channels pass here.
+fn one_line(text: &str) -> String {
     let words = text.split(|c: char| c.is_whitespace() || is_control(c));
     let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();
     words.join(" ").chars().take(ERROR_MAX).collect()

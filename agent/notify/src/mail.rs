@@ -17,12 +17,15 @@ use crate::proxy::HttpProxy;
 use crate::redact::redact;
 use crate::timeouts::{Timeouts, within};
 use crate::{Sender, host_and_port, oauth};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use content::mailbox;
 use ha_core::model::ChannelOptions;
 use lettre::message::Mailbox;
 use lettre::transport::smtp::extension::ClientId;
 use session::Session;
 use std::net::IpAddr;
+use zeroize::Zeroizing;
 
 const NO_UTF8: &str = "the address is not ASCII, and the server does not support SMTPUTF8";
 
@@ -46,6 +49,23 @@ enum Login<'a> {
     Token(&'a str),
 }
 
+impl Login<'_> {
+    /// The secret, and each line in which the server receives it.
+    fn secret_texts(self, user: &str) -> Zeroizing<Vec<String>> {
+        Zeroizing::new(match self {
+            Login::Password(password) => {
+                let plain = Zeroizing::new(format!("\0{user}\0{password}"));
+                vec![
+                    password.to_owned(),
+                    STANDARD.encode(password),
+                    STANDARD.encode(&*plain),
+                ]
+            }
+            Login::Token(token) => vec![token.to_owned(), session::xoauth2(user, token)],
+        })
+    }
+}
+
 /// Without a message, the session ends once the server has accepted the sender and all recipients.
 pub(crate) async fn send(
     message: Option<&Message>,
@@ -53,7 +73,8 @@ pub(crate) async fn send(
     sender: Sender<'_>,
     timeouts: Timeouts,
 ) -> Result<Delivered, DeliveryError> {
-    let (host, _) = host_and_port(channel.mailer)?;
+    let from = mailbox(channel.from)?;
+    let user = channel.user.map_or(from.email.to_string(), str::to_owned);
     let options = channel.options;
     let proxy = HttpProxy::of(options, sender.proxy_password);
     let token = match (&options.oauth, sender.secret) {
@@ -66,17 +87,19 @@ pub(crate) async fn send(
         Some(token) => Some(Login::Token(&token.value)),
         None => sender.secret.map(Login::Password),
     };
-    let mut result = transfer(message, channel, login, sender.address, timeouts).await;
-    if let Some(token) = &token {
-        edit_texts(&mut result, |text| redact(text, &token.value, host));
-        if let Err(error) = &mut result
-            && error.kind == FailureKind::LoginRefused
-        {
-            token.forget();
-            // The token may only have been revoked. The next attempt gets a new one.
-            if token.is_cached {
-                error.kind = FailureKind::Temporary;
-            }
+    let account = login.map(|login| (user.as_str(), login));
+    let mut result = transfer(message, channel, account, sender.address, timeouts).await;
+    if let Some(login) = login {
+        edit_texts(&mut result, |text| redact(text, &login.secret_texts(&user)));
+    }
+    if let Some(token) = &token
+        && let Err(error) = &mut result
+        && error.kind == FailureKind::LoginRefused
+    {
+        token.forget();
+        // The token may only have been revoked. The next attempt gets a new one.
+        if token.is_cached {
+            error.kind = FailureKind::Temporary;
         }
     }
     result.map_err(|error| error.context(format_args!("mail server {}", channel.mailer)))
@@ -85,7 +108,7 @@ pub(crate) async fn send(
 async fn transfer(
     message: Option<&Message>,
     channel: &MailChannel<'_>,
-    login: Option<Login<'_>>,
+    login: Option<(&str, Login<'_>)>,
     own_address: IpAddr,
     timeouts: Timeouts,
 ) -> Result<Delivered, DeliveryError> {
@@ -93,7 +116,6 @@ async fn transfer(
     let from = mailbox(channel.from)?;
     let to = channel.to.iter().map(|text| mailbox(text));
     let to = to.collect::<Result<Vec<_>, _>>()?;
-    let user = channel.user.map_or(from.email.to_string(), str::to_owned);
     let hello = match own_address {
         IpAddr::V4(own) => ClientId::Ipv4(own),
         IpAddr::V6(own) => ClientId::Ipv6(own),
@@ -102,8 +124,8 @@ async fn transfer(
         let mut session = Session::connect(server, &hello, login.is_some(), timeouts).await?;
         let opened = async {
             match login {
-                Some(Login::Password(password)) => session.log_in(&user, password).await?,
-                Some(Login::Token(token)) => session.log_in_with_token(&user, token).await?,
+                Some((user, Login::Password(password))) => session.log_in(user, password).await?,
+                Some((user, Login::Token(token))) => session.log_in_with_token(user, token).await?,
                 None => {}
             }
             match message {

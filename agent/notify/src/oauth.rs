@@ -4,6 +4,7 @@
 use crate::http::{self, Body, Response, Url};
 use crate::outcome::{DeliveryError, FailureKind};
 use crate::proxy::HttpProxy;
+use crate::redact::redact;
 use ha_core::base::sync::lock;
 use ha_core::model::OAuthClient;
 use ring::digest::{SHA256, digest};
@@ -66,9 +67,13 @@ pub(crate) async fn token(
             let url = Url::parse(&client.token_url)?;
             let requested = Instant::now();
             let response = http::post(&url, headers(), form, Body::Read, proxy, timeout).await;
-            let (value, lifetime) = response.and_then(|r| read_token(&r)).map_err(|error| {
-                error.context(format_args!("OAuth token endpoint {}", url.host_and_port()))
-            })?;
+            let (value, lifetime) =
+                response.and_then(|r| read_token(&r)).map_err(|mut error| {
+                    let encoded = form_urlencoded::byte_serialize(secret.as_bytes());
+                    let encoded = Zeroizing::new(String::from_iter(encoded));
+                    error.text = redact(&error.text, &[secret, encoded.as_str()]);
+                    error.context(format_args!("OAuth token endpoint {}", url.host_and_port()))
+                })?;
             let expiry = requested + lifetime.saturating_sub(EXPIRY_MARGIN);
             cache().insert(key.clone(), (value.clone(), expiry));
             value

@@ -6,6 +6,7 @@ use crate::http::{self, Body, Url};
 use crate::message::Message;
 use crate::outcome::{DeliveryError, FailureKind};
 use crate::proxy::HttpProxy;
+use crate::redact::redact;
 use crate::timeouts::Timeouts;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -18,10 +19,10 @@ use ureq::http::{HeaderMap, HeaderName, HeaderValue};
 /// The placeholder for the secret in a URL or a header.
 pub const SECRET: &str = "{secret}";
 /// The prefix of a base64 signing key in the Standard Webhooks format.
-pub(crate) const KEY: &str = "whsec_";
+const KEY: &str = "whsec_";
 /// The error code of Power Automate for a workflow that is turned off or suspended.
 const WORKFLOW_OFF_CODE: &str = "WorkflowTriggerIsNotEnabled";
-pub(crate) const WORKFLOW_OFF: &str = "the workflow is turned off (WorkflowTriggerIsNotEnabled): ask its owner to turn it on in the Workflows app of Teams or in Power Automate";
+const WORKFLOW_OFF: &str = "the workflow is turned off (WorkflowTriggerIsNotEnabled): ask its owner to turn it on in the Workflows app of Teams or in Power Automate";
 /// The pause before a request is repeated within one attempt, unless `Retry-After` gives one.
 const PAUSE: Duration = Duration::from_secs(20);
 const PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -30,28 +31,15 @@ pub fn is_url(url: &str) -> bool {
     Url::parse(&url.replace(SECRET, "x")).is_ok()
 }
 
-/// Returns the host of a configured URL, unless the secret is part of it.
-pub(crate) fn public_host(url: &str) -> Option<String> {
-    let host = |filler| {
-        Some(
-            Url::parse(&url.replace(SECRET, filler))
-                .ok()?
-                .host()
-                .to_owned(),
-        )
-    };
-    host("x").filter(|first| Some(first) == host("y").as_ref())
-}
-
 pub(crate) async fn send(
     message: &Message,
-    url: &str,
+    template: &str,
     options: &ChannelOptions,
     secret: Option<&str>,
     proxy: Option<HttpProxy<'_>>,
     timeouts: Timeouts,
 ) -> Result<(), DeliveryError> {
-    let is_token = url.contains(SECRET)
+    let is_token = template.contains(SECRET)
         || options.headers.values().any(|value| value.contains(SECRET))
         || options.format == WebhookFormat::PagerDuty;
     if is_token && secret.is_none() {
@@ -60,17 +48,22 @@ pub(crate) async fn send(
         ));
     }
     let (token, signing_key) = (secret.unwrap_or_default(), secret.filter(|_| !is_token));
-    let url = Url::parse(&url.replace(SECRET, token)).map_err(|e| e.context("webhook"))?;
+    let url = Url::parse(&template.replace(SECRET, token)).map_err(|e| e.context("webhook"))?;
+    // A host that the configuration does not spell out is part of the secret.
+    let receiver = match template.contains(url.host()) {
+        true => url.host_and_port(),
+        false => "webhook".to_owned(),
+    };
     let deadline = Instant::now() + timeouts.session;
     let bodies = format::bodies(message, options.format, token);
     for (sent, body) in bodies.iter().enumerate() {
         let headers = headers(message, body, options, token, signing_key)?;
-        while let Err(error) = post(&url, &headers, body, proxy, timeouts).await {
+        while let Err(error) = post(&url, &headers, body, token, proxy, timeouts).await {
             // A new attempt would start with the first body, and might hit the receiver's rate
             // limit at the same place for ever.
             let next = Instant::now() + error.retry_after.unwrap_or(PAUSE).max(PAUSE_MIN);
             if sent == 0 || error.kind != FailureKind::Temporary || next > deadline {
-                return Err(error.context(url.host_and_port()));
+                return Err(error.context(receiver));
             }
             tokio::time::sleep_until(next).await;
         }
@@ -87,22 +80,28 @@ async fn post(
     url: &Url,
     headers: &HeaderMap,
     body: &str,
+    token: &str,
     proxy: Option<HttpProxy<'_>>,
     timeouts: Timeouts,
 ) -> Result<(), DeliveryError> {
     let (headers, body) = (headers.clone(), body.to_owned());
-    let response = http::post(url, headers, body, Body::Ignore, proxy, timeouts.request).await?;
-    let (status, text) = (response.status, &response.body);
+    let response = http::post(url, headers, body, Body::Ignore, proxy, timeouts.request).await;
+    // An error of TLS or of the HTTP client can quote a part of the URL.
+    let response = response.map_err(|error| DeliveryError {
+        text: redact(&error.text, &[token]),
+        ..error
+    })?;
+    let status = response.status;
     if status.is_success() {
         return Ok(());
     }
     // The status is 400, but the same request succeeds once the workflow is on again.
-    let reply: serde_json::Value = serde_json::from_str(text).unwrap_or_default();
+    let reply: serde_json::Value = serde_json::from_str(&response.body).unwrap_or_default();
     if reply["error"]["code"] == WORKFLOW_OFF_CODE {
         return Err(DeliveryError::temporary(WORKFLOW_OFF));
     }
-    // The caller shortens the text after it has redacted the secret.
-    Err(response.error(format!("the webhook returned {status} {text}")))
+    // The body is not quoted, because it may repeat the secret in any encoding.
+    Err(response.error(format!("the webhook returned {status}")))
 }
 
 fn headers(

@@ -146,7 +146,7 @@ impl Session {
                 "AUTH XOAUTH2 is not offered: check `mailer`, or remove `oauth`",
             ));
         }
-        let response = STANDARD.encode(format!("user={user}\x01auth=Bearer {token}\x01\x01"));
+        let response = xoauth2(user, token);
         // Some servers explain a refusal in a second challenge, and expect an empty line for it.
         for line in ["AUTH XOAUTH2", &response, ""] {
             let reply = self.command(format!("{line}\r\n")).await?;
@@ -239,6 +239,10 @@ impl Session {
     ) -> Result<Result<Response, SmtpError>, DeliveryError> {
         within(self.timeouts.smtp_reply, self.connection.command(command)).await
     }
+}
+
+pub(super) fn xoauth2(user: &str, token: &str) -> String {
+    STANDARD.encode(format!("user={user}\x01auth=Bearer {token}\x01\x01"))
 }
 
 fn code(error: &SmtpError) -> Option<u16> {

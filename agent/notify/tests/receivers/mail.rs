@@ -71,16 +71,24 @@ async fn replies_are_classified() {
 #[tokio::test]
 async fn the_reply_to_the_final_dot_has_the_longest_timeout() {
     assert!(Timeouts::DEFAULT.smtp_data >= Duration::from_secs(600));
-    let short = Duration::from_secs(2);
-    let timeouts = Timeouts {
-        request: short,
-        smtp_reply: short,
-        session: short,
-        ..Timeouts::DEFAULT
-    };
-    let server = SmtpMock::start(short + Duration::from_millis(200), |_| None).await;
+    let delay = Timeouts::DEFAULT.session + Duration::from_secs(60);
+    let server = SmtpMock::start(delay, |_| None).await;
     let channel = server.channel(FROM, &["ops@example.org"]);
-    let sent = deliver_within(&server_down(), &channel, None, timeouts).await;
+    let notification = server_down();
+    let skip_the_delay = async {
+        while server.mails().is_empty() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        // The clock runs again afterwards, because a paused one would not wait for the socket.
+        tokio::time::pause();
+        tokio::time::advance(delay).await;
+        tokio::time::resume();
+        std::future::pending().await
+    };
+    let sent = tokio::select! {
+        sent = deliver(&notification, &channel, None) => sent,
+        never = skip_the_delay => never,
+    };
     assert_eq!(sent.unwrap().warning(), None);
     assert_eq!(server.mails().len(), 1);
 }

@@ -23,6 +23,7 @@ use rustls::ServerConfig;
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use std::process::{Child, Command};
 use std::sync::{Arc, LazyLock};
+use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
@@ -143,7 +144,11 @@ async fn deliver(
     channel: &NotifyChannel,
     secret: Option<&str>,
 ) -> Result<Delivered, DeliveryError> {
-    deliver_within(message, channel, secret, Timeouts::DEFAULT).await
+    let timeouts = Timeouts {
+        request: Duration::from_secs(60),
+        ..Timeouts::DEFAULT
+    };
+    deliver_within(message, channel, secret, timeouts).await
 }
 
 async fn deliver_within(

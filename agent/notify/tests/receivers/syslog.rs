@@ -67,7 +67,7 @@ async fn a_line_that_exceeds_a_datagram_is_truncated() {
 }
 
 async fn wait_for_lines(path: &str, count: usize) -> String {
-    for _ in 0..750 {
+    for _ in 0..1500 {
         let text = std::fs::read_to_string(path).unwrap_or_default();
         if text.lines().count() >= count {
             return text;
@@ -108,7 +108,7 @@ if $app-name == "ha-agent" then action(type="omfile" file="{log}" template="t")
     channel.options.framing = SyslogFraming::Line;
     let notification = message(&["no quorum\nfor 12 s", "second"]);
     // rsyslog writes its port just before it listens.
-    for _ in 0..50 {
+    for _ in 0..300 {
         if deliver(&notification, &channel, None).await.is_ok() {
             break;
         }

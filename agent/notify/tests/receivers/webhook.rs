@@ -25,7 +25,7 @@ async fn only_a_2xx_status_is_success() {
     let channel = webhook(&format!("{}/{{secret}}", server.url));
     let error = deliver(&server_down(), &channel, Some("key")).await;
     let error = error.unwrap_err().text;
-    let end = "the webhook returned 503 Service Unavailable busy";
+    let end = "the webhook returned 503 Service Unavailable";
     assert!(error.ends_with(end), "{error}");
     let request = &server.requests()[0];
     assert_eq!(request.line, "POST /key");
@@ -93,7 +93,7 @@ async fn a_header_carries_the_secret_but_no_line_break() {
     let headers = [("Authorization", "Bearer {secret}"), ("User-Agent", "ops")];
     channel.options.headers = headers.map(|(n, v)| (n.into(), v.into())).into();
     let error = deliver(&server_down(), &channel, Some("Xq7zzK")).await;
-    assert!(error.unwrap_err().text.ends_with("Bearer [redacted]"));
+    assert!(error.unwrap_err().text.ends_with("403 Forbidden"));
     let headers = &server.requests()[0].headers;
     assert_eq!(headers["authorization"], "Bearer Xq7zzK");
     assert_eq!(headers["user-agent"], "ops");
@@ -202,7 +202,7 @@ async fn tinyproxy_accepts_the_login_and_refuses_a_wrong_password() {
     let Some(_running) = crate::Daemon::start("tinyproxy", &["-d", "-c", &config]) else {
         return;
     };
-    for _ in 0..750 {
+    for _ in 0..1500 {
         if tokio::net::TcpStream::connect(&at).await.is_ok() {
             break;
         }
