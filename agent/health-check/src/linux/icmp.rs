@@ -4,6 +4,7 @@
 //! which requires `CAP_NET_RAW`.
 
 use crate::shortage::failure;
+use etherparse::{IcmpEchoHeader, Icmpv4Header, Icmpv4Type, Icmpv6Header, Icmpv6Type};
 use ha_core::model::check::{CheckResult, CheckStatus};
 use socket2::{Domain, Protocol, SockAddr, Socket, Type};
 use std::io;
@@ -58,17 +59,14 @@ fn open(to: IpAddr) -> io::Result<(Socket, bool)> {
 }
 
 fn request(to: IpAddr, id: u16, sequence: u16) -> Vec<u8> {
-    let kind = if to.is_ipv4() { 8 } else { 128 };
-    let mut packet = vec![kind, 0, 0, 0];
-    packet.extend(id.to_be_bytes());
-    packet.extend(sequence.to_be_bytes());
-    packet.extend(PAYLOAD);
+    let echo = IcmpEchoHeader { id, seq: sequence };
     if to.is_ipv4() {
-        // The kernel computes the ICMPv6 checksum.
-        let sum = checksum(&packet);
-        packet[2..4].copy_from_slice(&sum.to_be_bytes());
+        let header = Icmpv4Header::with_checksum(Icmpv4Type::EchoRequest(echo), PAYLOAD);
+        return [&header.to_bytes()[..], PAYLOAD].concat();
     }
-    packet
+    // The kernel computes the ICMPv6 checksum.
+    let header = Icmpv6Header::new(Icmpv6Type::EchoRequest(echo));
+    [&header.to_bytes()[..], PAYLOAD].concat()
 }
 
 /// A raw socket also receives replies to other programs and, for IPv4, the IP header.
@@ -88,19 +86,6 @@ fn is_answer(packet: &[u8], from: IpAddr, raw_id: Option<u16>, sequence: u16) ->
         && rest.starts_with(PAYLOAD)
 }
 
-/// The Internet checksum (RFC 1071).
-fn checksum(packet: &[u8]) -> u16 {
-    let message = packet.chunks(2).map(|pair| {
-        let low = pair.get(1).copied().unwrap_or_default();
-        u32::from(u16::from_be_bytes([pair[0], low]))
-    });
-    let mut sum: u32 = message.sum();
-    while sum > 0xffff {
-        sum = (sum & 0xffff) + (sum >> 16);
-    }
-    !(sum as u16)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -111,8 +96,7 @@ mod tests {
     #[test]
     fn a_request_has_a_valid_checksum() {
         let packet = request(V4, 0x1234, 7);
-        assert_eq!(checksum(&packet), 0);
-        assert_eq!(packet[..2], [8, 0]);
+        assert_eq!(packet, b"\x08\0\x7a\x28\x12\x34\0\x07ha-agent");
         assert_eq!(request(V6, 1, 2)[..4], [128, 0, 0, 0]);
     }
 

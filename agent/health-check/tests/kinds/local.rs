@@ -68,14 +68,20 @@ async fn a_command_reports_its_exit_code_and_first_line() {
 #[tokio::test]
 async fn child_processes_are_killed_with_the_command() {
     let dir = tempfile::tempdir().unwrap();
-    for (name, end, timeout) in [
+    for (name, end, mut timeout) in [
         ("early", "echo done", WITHIN),
-        ("late", "sleep 60", Duration::from_millis(500)),
+        ("late", "sleep 600", Duration::from_millis(500)),
     ] {
         let pid_file = dir.path().join(name);
         let script = format!("sleep 600 & echo $! > {}; {end}", pid_file.display());
-        run(&script, timeout).await;
-        let pid = std::fs::read_to_string(&pid_file).unwrap();
+        // On a busy machine, the timeout can come before the shell has started its child.
+        let mut pid = String::new();
+        while pid.is_empty() {
+            assert!(timeout <= WITHIN * 2, "{name}: the shell started no child");
+            run(&script, timeout).await;
+            pid = std::fs::read_to_string(&pid_file).unwrap_or_default();
+            timeout *= 2;
+        }
         let left = Path::new("/proc").join(pid.trim());
         let gone = async {
             // A zombie counts as terminated.

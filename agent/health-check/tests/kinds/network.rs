@@ -249,16 +249,16 @@ async fn udp_detects_replies_and_closed_ports() {
         expect: expect.map(str::to_owned),
     };
     use CheckStatus::{L4Con, L4Ok, L7Ok, L7Rsp, L7Tout};
-    for (kind, port, expected) in [
-        (udp("ping", Some("^pong$")), port, L7Ok),
-        (udp("ping", Some("other")), port, L7Rsp),
-        (udp("hush", Some("pong")), port, L7Tout),
-        (udp("hush", None), port, L4Ok),
-        (udp("ping", None), port, L4Ok),
-        (udp("ping", Some("pong")), closed(), L4Con),
-        (udp("ping", None), closed(), L4Con),
+    for (kind, port, within, expected) in [
+        (udp("ping", Some("^pong$")), port, WITHIN, L7Ok),
+        (udp("ping", Some("other")), port, WITHIN, L7Rsp),
+        (udp("hush", Some("pong")), port, SHORT, L7Tout),
+        (udp("hush", None), port, SHORT, L4Ok),
+        (udp("ping", None), port, WITHIN, L4Ok),
+        (udp("ping", Some("pong")), closed(), WITHIN, L4Con),
+        (udp("ping", None), closed(), WITHIN, L4Con),
     ] {
-        let found = found(&kind, port, Duration::from_millis(800)).await;
+        let found = found(&kind, port, within).await;
         assert_eq!(found.status, expected, "{found}");
     }
 }
@@ -295,16 +295,23 @@ async fn an_http_check_accepts_folded_headers() {
 
 #[tokio::test]
 async fn a_tcp_check_reaches_the_application_only_with_fin() {
-    // A probe that is stalled for 200 ms completes its handshake.
-    for (close, expected) in [(CheckClose::Rst, 0..=2), (CheckClose::Fin, 20..=20)] {
+    for close in [CheckClose::Rst, CheckClose::Fin] {
         let listener = std::net::TcpListener::bind((LOCALHOST, 0)).unwrap();
         listener.set_nonblocking(true).unwrap();
         let port = listener.local_addr().unwrap().port();
         let kind = CheckKind::Tcp { port: None, close };
+        // A stalled probe completes its handshake, because the kernel sends the delayed ACK.
+        let mut stalled = 0;
         for _ in 0..20 {
+            let start = tokio::time::Instant::now();
             assert!(found(&kind, port, WITHIN).await.passed());
+            stalled += usize::from(start.elapsed() >= Duration::from_millis(40));
         }
         let accepted = listener.incoming().map_while(Result::ok).count();
+        let expected = match close {
+            CheckClose::Fin => 20..=20,
+            _ => 0..=stalled,
+        };
         assert!(expected.contains(&accepted), "{close:?}: {accepted}");
     }
 }

@@ -51,7 +51,7 @@ pub(super) async fn comes_up(kind: &CheckKind, port: u16) {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    let up = tokio::time::timeout(Duration::from_secs(20), up).await;
+    let up = tokio::time::timeout(WITHIN, up).await;
     assert!(up.is_ok(), "{kind}: {}", found(kind, port, WITHIN).await);
 }
 

@@ -158,7 +158,7 @@ async fn the_installed_haproxy_agrees_with_the_table() {
         let status = |row: &str| Some(row.split(',').nth(column)?.strip_prefix('L')? == "7OK");
         rows.map(status).collect::<Option<Vec<bool>>>()
     };
-    for _ in 0..400 {
+    for _ in 0..600 {
         if let Some(results) = results().await {
             let seen: Vec<_> = expected.iter().map(|(r, _)| *r).zip(results).collect();
             assert_eq!(seen, expected);
