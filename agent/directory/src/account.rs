@@ -9,7 +9,7 @@ use ldap3::{Scope, ldap_escape};
 use std::time::Duration;
 
 /// The timeout for the bind and all searches together.
-const SIGN_IN_WITHIN: Duration = Duration::from_secs(5);
+pub(crate) const SIGN_IN_WITHIN: Duration = Duration::from_secs(5);
 /// Windows allows 1024 SIDs in a token.
 const SIDS_MAX: usize = 2048;
 const INVALID_CREDENTIALS: u32 = 49;

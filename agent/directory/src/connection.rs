@@ -19,7 +19,7 @@ use tokio::time::timeout;
 /// The timeout for one controller, from the end of the DNS lookup to its first response.
 const CONNECT_WITHIN: Duration = Duration::from_secs(4);
 /// How long a controller or an address is tried before the next one is tried as well.
-const HEAD_START: Duration = Duration::from_secs(1);
+pub(crate) const HEAD_START: Duration = Duration::from_secs(1);
 
 /// A connection on which no password has been sent yet.
 pub struct Connection {

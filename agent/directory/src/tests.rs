@@ -1,13 +1,17 @@
 //! Tests against mock controllers on the loopback address, for what Samba cannot be made to do.
 
 use super::*;
+use crate::account::SIGN_IN_WITHIN;
+use crate::connection::HEAD_START;
 use ha_core::model::directory::{Directory, DomainController, Sid};
 use ldap3::asn1::parse_tag;
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::time::advance;
 use tokio_rustls::TlsAcceptor;
 
 #[derive(Clone, Copy, PartialEq)]
@@ -103,6 +107,7 @@ async fn serve(
     binds: Arc<AtomicUsize>,
 ) -> Option<()> {
     if mock == Mock::HangsBeforeTls {
+        advance(HEAD_START).await;
         return std::future::pending().await;
     }
     let mut stream = tls.accept(stream).await.ok()?;
@@ -133,15 +138,31 @@ async fn serve(
             }
             _ => vec![result(0x61, 0, "")],
         };
+        if responses.is_empty() {
+            advance(SIGN_IN_WITHIN).await;
+        }
         for response in responses {
             stream.write_all(&ber(0x30, &[&id, &response])).await.ok()?;
         }
     }
 }
 
+/// Keeps the paused clock from jumping to the next timeout while the test waits for a socket, which
+/// tokio does not do during a blocking task. Only a hanging mock then advances the clock.
+#[allow(clippy::disallowed_methods, reason = "the tasks end with the test")]
+fn hold_the_clock() {
+    let (alive, ended) = std::sync::mpsc::channel::<()>();
+    tokio::task::spawn_blocking(move || ended.recv_timeout(Duration::from_secs(60)));
+    tokio::spawn(async move {
+        std::future::pending::<()>().await;
+        drop(alive);
+    });
+}
+
 /// Returns settings that trust the controllers, and the count of all their binds.
 #[allow(clippy::disallowed_methods, reason = "the tasks end with the test")]
 async fn start(mocks: &[Mock]) -> (Directory, Arc<AtomicUsize>) {
+    hold_the_clock();
     let binds = Arc::new(AtomicUsize::new(0));
     let mut directory = Directory {
         domain: "example.test".to_owned(),
@@ -191,7 +212,7 @@ async fn sign_in(mocks: &[Mock], password: &str) -> (Result<Account, SignInError
     (outcome, binds.load(SeqCst))
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn hanging_controllers_are_skipped_without_a_password() {
     let mocks = [Mock::HangsBeforeTls, Mock::HangsAfterTls, Mock::Healthy];
     let (outcome, binds) = sign_in(&mocks, "secret").await;
@@ -201,7 +222,7 @@ async fn hanging_controllers_are_skipped_without_a_password() {
     assert_eq!(account.groups, [Sid("S-1-5-21-1-2-3-1200".to_owned())]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_bind_without_a_verdict_is_not_repeated() {
     for (mock, expected) in [
         (Mock::HangsAtBind, Problem::TimedOut),
@@ -215,7 +236,7 @@ async fn a_bind_without_a_verdict_is_not_repeated() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_failure_after_the_bind_is_not_a_failed_bind() {
     let (outcome, _) = sign_in(&[Mock::BusyAfterBind], "secret").await;
     assert!(
@@ -224,7 +245,7 @@ async fn a_failure_after_the_bind_is_not_a_failed_bind() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_controller_of_another_domain_is_not_used() {
     let (mut directory, _) = start(&[Mock::Healthy]).await;
     directory.domain = "other.test".to_owned();
@@ -232,13 +253,13 @@ async fn a_controller_of_another_domain_is_not_used() {
     assert!(outage.contains("its domain is example.test"), "{outage}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_empty_password_is_never_sent() {
     let refused = Err(SignInError::Refused(Refusal::EmptyPassword));
     assert_eq!(sign_in(&[Mock::Healthy], "").await, (refused, 0));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_refusal_has_its_reason() {
     for (mock, reason, is_confirmed) in [
         (Mock::Refuses("52e"), Refusal::WrongCredentials, false),
@@ -263,7 +284,7 @@ async fn a_refusal_has_its_reason() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_outage_names_the_problem_of_each_controller() {
     let (mut directory, _) = start(&[Mock::HangsAfterTls, Mock::Expired, Mock::OtherName]).await;
     let (untrusted, _) = start(&[Mock::Healthy]).await;
@@ -281,7 +302,7 @@ async fn an_outage_names_the_problem_of_each_controller() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_certificate_is_read_without_a_bind() {
     let (directory, binds) = start(&[Mock::Healthy]).await;
     let shown = certificate(&directory.servers[0], &directory).await;
@@ -289,7 +310,7 @@ async fn the_certificate_is_read_without_a_bind() {
     assert_eq!(binds.load(SeqCst), 0);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_token_need_not_list_the_account_itself() {
     for name in ["CORP\\Alice", "S-1-5-21-1-2-3-1100"] {
         let (outcome, _) = sign_in(&[Mock::Principal(name)], "secret").await;
@@ -298,7 +319,7 @@ async fn the_token_need_not_list_the_account_itself() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_damaged_ca_is_not_blamed_on_the_controller() {
     let (mut directory, _) = start(&[Mock::Healthy]).await;
     directory.ca.drain(100..165);
@@ -310,7 +331,7 @@ async fn a_damaged_ca_is_not_blamed_on_the_controller() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_group_name_can_include_its_domain() {
     for (mock, name, expected) in [
         (Mock::Healthy, "corp\\Print", Ok(true)),

@@ -13,7 +13,7 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 const GREETING: [u8; 16] = *b"ha-selftest 1\r\n\0";
 const BLOCK: usize = 64 << 10;
@@ -132,8 +132,9 @@ impl<S: Stream> Channel<S> {
     }
 
     async fn send(&mut self, direction: Direction) -> Result<usize, Fault> {
-        let (end, mut count) = (boot_now() + SENDING_MAX, 0);
-        while count < self.blocks_max && boot_now() < end {
+        let end = Instant::now() + SENDING_MAX;
+        let mut count = 0;
+        while count < self.blocks_max && Instant::now() < end {
             self.stamp(count);
             self.stream.write_all(&self.block).await?;
             count += 1;
@@ -251,14 +252,14 @@ mod tests {
         tokio::join!(sender.send(Upload), receive).into()
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn both_ends_learn_of_one_wrong_bit() {
         assert_eq!(exchange(|_| {}).await, [Ok(1 << 20), Ok(1 << 20)]);
         let results = exchange(|sender| sender.block[999] ^= 1).await;
         assert_eq!(results, [const { Err(Fault::Damaged(Upload)) }; 2]);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn the_receiver_limits_the_bytes() {
         let [_, received] = exchange(|sender| sender.blocks_max = usize::MAX).await;
         assert_eq!(received, Err(Fault::Protocol));

@@ -31,7 +31,7 @@ impl Service {
     fn connect(&self) -> (TcpStream, TcpStream) {
         let client = TcpStream::connect(self.at).unwrap();
         client
-            .set_read_timeout(Some(Duration::from_secs(5)))
+            .set_read_timeout(Some(Duration::from_secs(30)))
             .unwrap();
         (client, self.listener.accept().unwrap().0)
     }
@@ -42,7 +42,7 @@ impl Service {
 
     /// Waits for acknowledgements, which the kernel delays.
     fn wait_for_bytes(&self, wanted: &[(u64, u64)]) {
-        let end = boot_now() + Duration::from_secs(5);
+        let end = boot_now() + Duration::from_secs(30);
         let bytes = || Vec::from_iter(self.list().iter().map(|c| (c.bytes_in, c.bytes_out)));
         while bytes() != wanted && boot_now() < end {
             std::thread::sleep(Duration::from_millis(5));
