@@ -1,4 +1,7 @@
 //! A log file that is rotated by size. The session log and the agent's own log use it.
+//!
+//! `file-rotate` does not fit: it drops lines without an error if it cannot open the file, panics if
+//! it cannot create the directory, and does not follow a file that logrotate has moved.
 
 use std::fs::{self, File};
 use std::io::{self, Write};

@@ -313,7 +313,8 @@ fn discovery(
 }
 
 /// The Internet checksum (RFC 1071), computed without `etherparse` so that tests can verify it.
-pub fn reference_checksum<'a>(bytes: impl Iterator<Item = &'a u8>) -> u16 {
+#[cfg(test)]
+pub(crate) fn reference_checksum<'a>(bytes: impl Iterator<Item = &'a u8>) -> u16 {
     let mut sum: u32 = 0;
     for (at, byte) in bytes.enumerate() {
         sum += u32::from(*byte) << if at % 2 == 0 { 8 } else { 0 };

@@ -2,8 +2,8 @@
 //!
 //! A cached reply looks like the owner's own. The tester therefore marks one request for the VIP and
 //! one datagram through the gateway, and then asks the owner what has arrived. The owner replies once
-//! to each copy of the request, so any further reply is a cache's. Without the owner's receipt, as
-//! from release 0.5.0, the test has no result.
+//! to each copy of the request, so any further reply is a cache's. Without the owner's receipt, the
+//! test has no result.
 //!
 //! The messages are not authenticated, because a joining machine has no key. They never decide who
 //! owns the VIP.
