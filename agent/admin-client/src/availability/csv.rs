@@ -1,7 +1,7 @@
 //! The availability report as CSV (RFC 4180).
 
 use super::{PeriodKind, Report, length_ms};
-use crate::csv::field;
+use crate::csv::quoted;
 use ha_config::month::rfc3339;
 
 const HEADER: &str = "service,name,record,start,end,downtime_ms,unknown_ms,availability_percent,ongoing,cause,description,planned_ms,availability_without_planned_percent\r\n";
@@ -13,11 +13,11 @@ impl Report {
         let range = |start, end| [start, end].map(|at| rfc3339(at, &self.zone)).join(",");
         let warning = match self.may_be_old.as_str() {
             "" => String::new(),
-            why => field(&format!("May be stale: {why}")),
+            why => quoted(&[&format!("May be stale: {why}")]),
         };
         for service in &self.services {
             let history = &service.history;
-            let names = [field(&history.service), field(&service.name)].join(",");
+            let names = quoted(&[&history.service, &service.name]);
             text += &format!(
                 "{names},total,{},{},{},{},,,{warning},{},{}\r\n",
                 range(history.since_ms, history.until_ms),
@@ -36,11 +36,10 @@ impl Report {
                 };
                 let planned = if kind == PeriodKind::Planned { down } else { 0 };
                 text += &format!(
-                    "{names},{record},{},{down},{unknown},,{},{},{},{planned},\r\n",
+                    "{names},{record},{},{down},{unknown},,{},{},{planned},\r\n",
                     range(period.start_ms, period.end_ms),
                     period.is_ongoing,
-                    field(&period.cause),
-                    field(&period.text)
+                    quoted(&[&period.cause, &period.text])
                 );
             }
         }
