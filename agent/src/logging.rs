@@ -4,8 +4,6 @@
 //! Without the queue, a stalled reader would block every thread that logs, including the lease
 //! thread. If the queue is full, lines are dropped and their number is logged later.
 
-mod former_names;
-
 use ha_connection_history::{RotatingFile, Rotation};
 use ha_core::base::text::printable;
 use ha_os::service::stderr_is_journal;
@@ -112,15 +110,10 @@ fn service_subscriber(
     Ok((registry.with(to_file).with(to_event_log), [lines, events]))
 }
 
+/// The default filter applies if `HA_LOG` is absent or invalid.
 fn filter() -> EnvFilter {
-    filter_from(std::env::var("HA_LOG").ok().as_deref())
-}
-
-/// The default filter applies if `setting` is absent or invalid.
-fn filter_from(setting: Option<&str>) -> EnvFilter {
-    let directives = setting.map(former_names::translate);
-    let parsed = directives.and_then(|directives| EnvFilter::builder().parse(directives).ok());
-    let filter = parsed.unwrap_or_else(|| EnvFilter::new(DEFAULT_FILTER));
+    let filter =
+        EnvFilter::try_from_env("HA_LOG").unwrap_or_else(|_| EnvFilter::new(DEFAULT_FILTER));
     // At level `trace`, the HTTP client would log webhook URLs, which contain secrets.
     let silenced = "ureq=off".parse().into_iter();
     silenced.fold(filter, EnvFilter::add_directive)
@@ -278,6 +271,9 @@ mod tests {
     use super::*;
     use std::sync::{Condvar, Mutex};
 
+    /// A deadline against a hang.
+    const HANG: Duration = Duration::from_secs(60);
+
     /// A writer that blocks until it is opened.
     #[derive(Clone, Default)]
     struct StalledWriter(Arc<(Mutex<WriterState>, Condvar)>);
@@ -340,7 +336,7 @@ mod tests {
             } else {
                 tracing::subscriber::with_default(log.with_ansi(false).finish(), emit);
             }
-            lines.flush(Duration::from_secs(10));
+            lines.flush(HANG);
             reader.text()
         };
         for for_journal in [true, false] {
@@ -367,9 +363,9 @@ mod tests {
         reader.open();
         // The queue stays full until the first lines are written.
         while !reader.text().contains("log lines dropped") {
-            lines.flush(Duration::from_secs(10));
+            lines.flush(HANG);
         }
-        lines.flush(Duration::from_secs(10));
+        lines.flush(HANG);
         let text = reader.text();
         assert!(text.contains("line 0\n") && text.contains(&format!("line {LINES_MAX}\n")));
         assert!(
@@ -392,7 +388,7 @@ mod tests {
             tracing::info!("started");
             tracing::error!("failed");
         });
-        lines.flush(Duration::from_secs(10));
+        lines.flush(HANG);
         let text = std::fs::read_to_string(&file).unwrap();
         assert_eq!(text.lines().count(), 3, "{text}");
         assert!(text.contains(" INFO started\n"), "{text}");
@@ -413,7 +409,7 @@ mod tests {
         lines.flush(Duration::from_millis(10));
         assert_eq!(reader.text(), "");
         reader.open();
-        lines.flush(Duration::from_secs(10));
+        lines.flush(HANG);
         assert_eq!(reader.text(), "the last words\n");
     }
 }

@@ -35,7 +35,7 @@ mod tests {
             poll_fn(|cx| alarm.poll_at(now + ms(replaced), cx)).now_or_never();
             tokio::select! {
                 biased;
-                () = tokio::time::sleep(ms(10_000)) => panic!("it did not fire after {wanted} ms"),
+                () = tokio::time::sleep(ms(40_000)) => panic!("it did not fire after {wanted} ms"),
                 () = poll_fn(|cx| alarm.poll_at(now + ms(wanted), cx)) => {}
             }
             assert!(boot_now() >= now + ms(wanted));

@@ -153,9 +153,7 @@ impl Tasks for TokioTasks {
 }
 
 fn spawn(threads: &Handle, name: &'static str, task: Boxed<()>) {
-    threads.spawn(
-        task.instrument(tracing::debug_span!(target: "ha_agent::environment", "task", name)),
-    );
+    threads.spawn(task.instrument(tracing::debug_span!("task", name)));
 }
 
 /// Runs health checks away from the lease thread, since their cost depends on the configuration.
@@ -204,7 +202,7 @@ impl Prober for SystemProber {
         Box::pin(async move {
             // A failing disk has its own condition.
             if let Ok(Some(Err(error))) = saving.await {
-                tracing::debug!(target: "ha_agent::environment", %error, "cannot save the listeners");
+                tracing::debug!(%error, "cannot save the listeners");
             }
         })
     }

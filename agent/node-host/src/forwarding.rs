@@ -92,7 +92,7 @@ pub fn remove_rules(settings: &VipSettings) {
     }
     match crate::platform::remove_direct_rules(settings) {
         Ok(true) => {
-            tracing::info!(target: "ha_agent::forwarding", "leftover rules of direct mode removed")
+            tracing::info!("leftover rules of direct mode removed")
         }
         // Rules that are in use belong to another agent on this machine.
         Ok(false) | Err(VipError::InUse(_)) => {}
@@ -103,7 +103,6 @@ pub fn remove_rules(settings: &VipSettings) {
 /// Reports that a node could not remove the rules that it no longer needs.
 pub(crate) fn log_leftovers(error: &str) {
     tracing::warn!(
-        target: "ha_agent::forwarding",
         error,
         "the rules of direct mode may remain; stop the agent and run `ha-agent cleanup`"
     );

@@ -8,8 +8,6 @@
 //! | `saved_listeners` | keeps the machine's listeners for the agent's next run |
 //! | [`cleanup`] | removes addresses and rules after a crash |
 //! | [`platform`] | what differs between Linux and Windows |
-//!
-//! Log targets begin with `ha_agent`, because existing `HA_LOG` filters select them by that name.
 
 mod alarm;
 pub mod carry_over;

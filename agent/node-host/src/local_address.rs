@@ -56,7 +56,7 @@ pub async fn wait(at: SocketAddr) -> bool {
 /// a console does not wait, so that a mistake shows at once.
 pub async fn wait_as_service(key: &str, at: SocketAddr) {
     if ha_os::service::is_supervised() && is_missing(at) {
-        tracing::info!(target: "ha_agent::run::local_address", key, address = %at.ip(), "this machine does not have the address yet; waiting up to {WAIT_MAX:?}");
+        tracing::info!(key, address = %at.ip(), "this machine does not have the address yet; waiting up to {WAIT_MAX:?}");
         wait(at).await;
     }
 }

@@ -444,7 +444,7 @@ impl Addresses for VipManager {
         let asking = tokio::task::spawn_blocking(move || {
             let answer = addresses.query_segment(&query, &beacons);
             answer
-                .inspect_err(|error| tracing::debug!(target: "ha_agent::vip", %error, "segment query failed"))
+                .inspect_err(|error| tracing::debug!(%error, "segment query failed"))
                 .unwrap_or_default()
         });
         Box::pin(async { asking.await.unwrap_or_default() })

@@ -86,7 +86,7 @@ impl Beacons {
 
     fn enqueue(&self, payload: Vec<u8>) {
         if self.queue.try_send((boot_now(), payload)).is_err() {
-            tracing::debug!(target: "ha_agent::vip::beacons", "beacon dropped, because the network adapter is busy");
+            tracing::debug!("beacon dropped, because the network adapter is busy");
         }
     }
 
