@@ -115,7 +115,7 @@ impl Bundle {
         ));
         for program in PROGRAMS {
             progress(program);
-            self.add_command(program).await;
+            self.add_command(program, COMMAND_TIMEOUT).await;
         }
         if let Some(log) = this_agent::recent_log() {
             self.add_section("recent log of the running agent", &log);
@@ -147,14 +147,11 @@ impl Bundle {
         self.add_section(&name, &text);
     }
 
-    async fn add_command(&mut self, line: &str) {
-        let (output, errors) = match tokio::time::timeout(COMMAND_TIMEOUT, run(line)).await {
+    async fn add_command(&mut self, line: &str, within: Duration) {
+        let (output, errors) = match tokio::time::timeout(within, run(line)).await {
             Ok(Ok(ran)) => ran,
             Ok(Err(error)) => (String::new(), format!("cannot run the command: {error}")),
-            Err(_) => (
-                String::new(),
-                format!("timed out after {COMMAND_TIMEOUT:?}"),
-            ),
+            Err(_) => (String::new(), format!("timed out after {within:?}")),
         };
         // Without permission, `journalctl` can print a hint and still succeed.
         if !errors.is_empty() {
@@ -246,7 +243,7 @@ mod tests {
     async fn missing_sections_are_listed_first() {
         let mut bundle = Bundle::new("a test", Timestamp(0));
         for command in ["echo fine", "false", "cat /no/such/file", "no-such-program"] {
-            bundle.add_command(command).await;
+            bundle.add_command(command, Duration::from_secs(60)).await;
         }
         bundle.add_reply("ca show", Err("no quorum".to_owned()));
         let text = bundle.finish();

@@ -126,8 +126,8 @@ impl Names {
         }
     }
 
-    /// Puts the names into a message for display. Stored texts and the messages of older agents
-    /// have only identifiers. A command between backticks stays as it is, so that it can be pasted.
+    /// Puts the names into a message for display. Stored texts have only identifiers. A command
+    /// between backticks stays as it is, so that it can be pasted.
     pub fn in_text(&self, message: &str) -> String {
         let mut shown = String::with_capacity(message.len());
         let mut is_command = false;

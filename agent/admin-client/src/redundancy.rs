@@ -116,10 +116,6 @@ fn serving_nodes(status: &StatusReply) -> BTreeMap<&str, BTreeSet<&str>> {
         servers.peek()?;
         let nodes: Option<BTreeSet<&str>> = servers
             .filter(|s| usability(s).works() || is_spare(status, s))
-            // Under a leader before 0.7, a dead machine stays UP until its checks have timed out.
-            .filter(|s| {
-                !(s.usability.is_empty() && s.state().is_changing() && is_node_lost(status, s))
-            })
             .map(|s| node_of.get(&s.id).copied())
             .collect();
         Some((frontend.backend.as_str(), nodes?))

@@ -2,9 +2,7 @@
 
 use crate::names::Names;
 use ha_core::base::units::span;
-use ha_core::control::availability::port_of_subject;
-use ha_core::control::conditions::ConditionKind;
-use ha_core::model::check::{CheckStatus, HealthReason};
+use ha_core::model::check::HealthReason;
 use ha_core::routing::usability::Usability;
 use ha_proto::control::{ApplicationStatus, FrontendStatus, NodeStatus, ServerStatus, StatusReply};
 use ha_proto::{AdminMode, Machine, NodeState, ServerDetail, ServerMode, ServerState};
@@ -82,7 +80,7 @@ pub fn of_virtual_ips(status: &StatusReply) -> Label {
 }
 
 pub fn of_service(status: &StatusReply, frontend: &FrontendStatus) -> Label {
-    match (frontend.status.as_str(), availability(status, frontend)) {
+    match (frontend.status.as_str(), frontend.availability.as_str()) {
         _ if status.is_stale() => UNKNOWN,
         ("STOP" | "NO SERVER", _) | (_, "vip-down") => Label(Tone::Bad, "Down"),
         (_, "no-server") => Label(Tone::Bad, "Refuses new clients"),
@@ -92,25 +90,6 @@ pub fn of_service(status: &StatusReply, frontend: &FrontendStatus) -> Label {
         ("FULL", _) => Label(Tone::Warning, "At its connection limit"),
         _ => of_virtual_ips(status),
     }
-}
-
-/// The leader's answer. A leader before 0.7 gives none, so its conditions stand in.
-fn availability<'a>(status: &StatusReply, frontend: &'a FrontendStatus) -> &'a str {
-    if !frontend.availability.is_empty() {
-        return &frontend.availability;
-    }
-    let backends = backends(status, frontend);
-    for c in status.conditions.iter().filter(|c| c.severity == "crit") {
-        let port = port_of_subject(&c.subject).filter(|(name, _)| *name == frontend.name);
-        if c.kind == ConditionKind::BackendDown.word() && backends == [c.subject.as_str()] {
-            return "no-server";
-        } else if c.kind == ConditionKind::PortDown.word() && port.is_some() {
-            return "port-down";
-        }
-    }
-    let group = status.groups.iter().find(|g| g.name == frontend.backend);
-    let is_down = group.is_some_and(|g| g.members.iter().all(|m| m.status == "DOWN"));
-    if is_down { "no-server" } else { "available" }
 }
 
 pub fn of_node(status: &StatusReply, node: &NodeStatus) -> Label {
@@ -171,19 +150,13 @@ pub fn is_node_lost(status: &StatusReply, server: &ServerStatus) -> bool {
     nodes.any(|n| n.name == server.node && n.state() == NodeState::Unreachable)
 }
 
-/// The leader's answer. A leader before 0.7 gives none, so its checks stand in.
+/// The leader's answer. A stale status, or a server that has just been added, has only a state.
 pub fn usability(server: &ServerStatus) -> Usability {
-    use CheckStatus::{L4Ok, L6Ok, L7Ok, ProcOk};
     if let Some(answer) = Usability::from_word(&server.usability) {
         return answer;
     }
     let state = server.state();
-    let passes = [L4Ok, L6Ok, L7Ok, ProcOk].map(CheckStatus::word);
-    let has_passed = passes.iter().any(|code| server.check.starts_with(code));
-    let has_failed = state.is_changing() && !has_passed && !server.awaits_first_check();
     match state.mode {
-        ServerMode::Up if has_failed => Usability::Failing,
-        _ if state.is_up() && !server.serves_clients() => Usability::DirectFault,
         ServerMode::Up | ServerMode::Unchecked => Usability::Serving,
         ServerMode::Drain => Usability::StickyOnly,
         ServerMode::Down if state.detail == ServerDetail::Warmup => Usability::Warming,

@@ -79,14 +79,12 @@ pub(crate) async fn set_state(
     if let Some(before) = cx.earlier_result(began, r.asked.as_ref()) {
         return Ok(state_reply(cx, &target, &before?));
     }
-    // A 0.1 client sends neither field, and has no `yes` to confirm with.
-    let can_confirm = r.asked.is_some() || r.expect_order.is_some();
     let takes_out = order.state != AdminState::Ready;
     let is_guarded = to == Destination::RaftLog && takes_out && !r.force;
     if is_guarded {
         guard_last_server(cx, &target, Some(&order.lock)).await?;
     }
-    if is_guarded && can_confirm && !r.yes {
+    if is_guarded && !r.yes {
         // A working server remains, so one failed check of another must not stop a script.
         let mut overlay = cx.overlay().await;
         overlay.failing.clone_from(&overlay.findings.stopped);

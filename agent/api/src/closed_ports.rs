@@ -67,7 +67,7 @@ impl ClosedPorts {
     }
 
     /// Asks the server's agent whether its application listens on `at`. That is unknown for a
-    /// server without an agent or with one before 0.4.
+    /// server without an agent.
     pub async fn listening(self: Arc<Self>, server: ServerId, at: SocketAddr) -> Listening {
         let Some(node) = self.node_of(server, at.ip()) else {
             return Listening::Possibly;

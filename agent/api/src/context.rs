@@ -212,8 +212,7 @@ impl Context {
 
     /// Like [`Context::record_event`], for a typed event.
     pub(crate) async fn record(&self, event: TypedEvent) {
-        self.try_to_record(self.consensus.facts().record(event))
-            .await;
+        self.try_to_record(Command::Record(event)).await;
     }
 
     async fn try_to_record(&self, command: Command) {

@@ -19,11 +19,11 @@ use crate::member_client::Members;
 use futures_util::future::join_all;
 use ha_core::base::id::{Epoch, NodeId};
 use ha_core::base::units::millis;
-use ha_core::base::version::RecordVersion;
 use ha_core::control::controller::{NodeReport, TakeoverRefusal};
 use ha_core::control::drill::{Fault, initial_owner, survivor_takeover};
 use ha_core::control::vip_segment::route_delay_max;
 use ha_core::model::Member;
+use ha_core::state::command::Command;
 use ha_core::state::events::typed::TypedEvent;
 use ha_node::environment::Boxed;
 use ha_proto::control as pb;
@@ -32,8 +32,6 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::Mutex;
 
-/// Older agents do not know the RPCs, and would forward the drill's probes to the application.
-const FIRST_VERSION: RecordVersion = RecordVersion(2);
 const MEMBER_WITHIN: Duration = Duration::from_secs(4);
 /// Exceeds the limits of the port test and of the transfer together.
 const CHECK_WITHIN: Duration = Duration::from_secs(35);
@@ -96,7 +94,6 @@ impl Drills {
         &self,
         r: pb::DrillSurveyRequest,
     ) -> Result<pb::DrillSurveyReply, RequestError> {
-        self.check_version()?;
         let cx = &self.cx;
         let action = if r.quick { "inspect-quick" } else { "inspect" };
         let nodes = self.members().into_iter().map(|member| async move {
@@ -141,7 +138,6 @@ impl Drills {
             let text = format!("unknown fault {:?}: use handover, suspend or kill", r.fault);
             RequestError::invalid_argument(text)
         })?;
-        self.check_version()?;
         self.check_lock(&r.drill)?;
         let mut last_step = self.last_step.lock().await;
         let started = pb::DrillStepReply {
@@ -186,7 +182,6 @@ impl Drills {
             }
             Fault::Suspend | Fault::Kill => false,
         };
-        // Carrying over needs a record version whose agents all know this action.
         let action = if hold { "watch-hold" } else { "watch" };
         let observations = self.observe(action, &r.drill, r.epoch).await;
         if !is_steady(&observations, me) {
@@ -347,7 +342,7 @@ impl Drills {
     }
 
     async fn audit(&self, by: &str, what: String) -> Result<(), RequestError> {
-        let note = (self.cx.consensus.facts()).record(TypedEvent::Drill { step: what });
+        let note = Command::Record(TypedEvent::Drill { step: what });
         self.cx.propose(by, note).await.map(drop)
     }
 
@@ -365,22 +360,6 @@ impl Drills {
     async fn owned_epoch(&self) -> Option<u64> {
         let epoch = self.cx.driver.ask(|c| c.holding().map(|h| h.epoch.0));
         epoch.await.flatten()
-    }
-
-    fn check_version(&self) -> Result<(), RequestError> {
-        if self.cx.consensus.facts().active_version >= FIRST_VERSION {
-            return Ok(());
-        }
-        let mut members = self.members();
-        members.retain(|member| member.record_versions.max < FIRST_VERSION);
-        let old = members
-            .iter()
-            .map(|m| format!("{} ({})", m.name, m.version));
-        let old = old.collect::<Vec<_>>().join(", ");
-        Err(RequestError::failed_precondition(match old.is_empty() {
-            true => "a drill needs record version 2, which is not active yet: wait until `ha-cli status` shows that the upgrade is complete".to_owned(),
-            false => format!("a drill needs a newer release of ha-agent on {old}: upgrade all nodes first"),
-        }))
     }
 
     fn check_lock(&self, drill: &str) -> Result<(), RequestError> {

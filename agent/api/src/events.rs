@@ -115,8 +115,7 @@ pub(crate) fn events(
     Box::pin(ReceiverStream::new(receive))
 }
 
-/// Searches an event's kind, label, actor, headline and audit wording, which earlier releases
-/// displayed.
+/// Searches an event's kind, label, actor, headline and audit wording.
 fn matches_elsewhere(facts: &Facts, event: &EventRecord, text: &str) -> bool {
     event.what.kind().contains(text)
         || label(event.what.kind()) == text
@@ -205,8 +204,8 @@ fn transition(what: &EventKind) -> Option<pb::Transition> {
     })
 }
 
-/// Marks the following events as possibly stale. `kind` and `text` serve clients that do not know
-/// the `may_be_old` field.
+/// Marks the following events as possibly stale. `ha-cli events` prints it as a line of JSON, in
+/// which a script reads `kind` and `text` as in any other.
 fn stale_marker(loss: QuorumLoss) -> pb::EventRecord {
     pb::EventRecord {
         at_ms: loss.since.0,

@@ -76,20 +76,20 @@ impl Failovers {
         }
     }
 
-    /// The sessions that this node passes on to former owners other than `except`.
-    fn passed_sessions(&self, except: Option<NodeId>) -> u32 {
+    /// The sessions that this node passes on to former owners.
+    fn passed_sessions(&self) -> u32 {
         let passed = self.cx.consensus.carry_over().next_owner.passed();
         let counted = passed
             .values()
-            .filter(|c| Some(c.node) != except && c.session.is_some_and(|s| s.uses_slot));
+            .filter(|c| c.session.is_some_and(|s| s.uses_slot));
         counted.count() as u32
     }
 
     /// Records the passed sessions of a release, and returns the release without them. Peers must
-    /// get the whole count, because a leader up to 0.6.0 always subtracts its own estimate.
+    /// get the whole count, because the leader subtracts the passed sessions itself.
     fn split_off_passed_sessions(&self, mut seen: Observation) -> Observation {
         if let ObservationKind::Releasing { sessions, .. } = &mut seen.kind {
-            let passed = self.passed_sessions(None);
+            let passed = self.passed_sessions();
             *sessions = sessions.saturating_sub(passed);
             let kind = ObservationKind::PassedOn(passed);
             self.observations
@@ -221,7 +221,6 @@ impl Failovers {
             accounts: &accounts,
             lease: settings.lease,
             lease_every: settings.lease_answered_every,
-            passed_on: self.passed_sessions(from),
         };
         let held = change.held_at(now);
         let has_reported = |node: &NodeId| {
@@ -433,7 +432,7 @@ async fn probe_vip(service: Arc<Failovers>) {
                 // Windows reports a refused connection only after it has retried for 2 s.
                 let answered = match ha_os::WINDOWS {
                     true => answers_ping(&prober.cx, at.ip()).await,
-                    false => is_answered(at).await,
+                    false => is_answered(at, PROBE_TIMEOUT).await,
                 };
                 if answered {
                     let now = prober.cx.env.clock.now();
@@ -486,8 +485,8 @@ async fn answers_ping(cx: &Context, address: IpAddr) -> bool {
     cx.env.prober.probe(ping).await.status == CheckStatus::L4Ok
 }
 
-async fn is_answered(at: SocketAddr) -> bool {
-    match tokio::time::timeout(PROBE_TIMEOUT, source_ports::connect(at)).await {
+async fn is_answered(at: SocketAddr, within: Duration) -> bool {
+    match tokio::time::timeout(within, source_ports::connect(at)).await {
         Ok(Ok(_)) => true,
         Ok(Err(refused)) => refused.kind() == ErrorKind::ConnectionRefused,
         Err(_) => false,
@@ -525,8 +524,9 @@ mod tests {
         assert!(!is_local(IpAddr::from([192, 0, 2, 100])));
         let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let at = free.local_addr().unwrap();
-        assert!(is_answered(at).await);
+        let patience = Duration::from_secs(60);
+        assert!(is_answered(at, patience).await);
         drop(free);
-        assert!(is_answered(at).await);
+        assert!(is_answered(at, patience).await);
     }
 }

@@ -40,11 +40,6 @@ impl MemberError {
     pub(crate) fn is_over_limit(&self) -> bool {
         matches!(self, MemberError::Failed(status) if status.code() == Code::ResourceExhausted)
     }
-
-    /// Whether the member runs a release without that RPC.
-    pub(crate) fn is_unimplemented(&self) -> bool {
-        matches!(self, MemberError::Failed(status) if status.code() == Code::Unimplemented)
-    }
 }
 
 impl From<Status> for MemberError {
@@ -56,7 +51,7 @@ impl From<Status> for MemberError {
     }
 }
 
-/// Tells a refusal and a missing RPC from the failures that are worth a retry.
+/// Tells a refusal from the failures that are worth a retry.
 impl From<MemberError> for RequestError {
     fn from(error: MemberError) -> Self {
         let (MemberError::Unreachable(status) | MemberError::Failed(status)) = error else {
@@ -64,7 +59,6 @@ impl From<MemberError> for RequestError {
         };
         match status.code() {
             Code::FailedPrecondition => RequestError::failed_precondition(status.message()),
-            Code::Unimplemented => RequestError::unimplemented(status.message()),
             _ => RequestError::unavailable(status.message()),
         }
     }

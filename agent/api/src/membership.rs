@@ -235,12 +235,6 @@ impl Membership {
         }
         let facts = self.cx.consensus.facts();
         if let Some((id, _)) = facts.awaited_members().get(r.node.as_str()) {
-            if facts.active_version < RecordVersion(2) {
-                return Err(RequestError::failed_precondition(format!(
-                    "cannot remove {}, a member from before the recovery, until the upgrade is complete: see the line `upgrade` in `ha-cli status`",
-                    r.node
-                )));
-            }
             let (forget, asked) = (Command::ForgetMember(*id), r.asked.as_ref());
             self.cx.propose_at(began, &r.by, asked, forget).await?;
             return Ok(has_left(&r.node));

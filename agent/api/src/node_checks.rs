@@ -191,7 +191,6 @@ impl NodeChecks {
             .members
             .call(member.id, "CheckConfigOnNode", request, within);
         reply.await.map_err(|error| match error {
-            _ if error.is_unimplemented() => "it runs an older release".to_owned(),
             MemberError::UnknownAddress => error.to_string(),
             MemberError::Unreachable(status) | MemberError::Failed(status) => {
                 failed(status.message())

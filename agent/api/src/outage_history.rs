@@ -17,7 +17,6 @@ use ha_core::control::failover_report::{ClaimVerdict, ClockReading};
 use ha_core::control::outage_history::{Observer, SAMPLE_EVERY, Sample, Tenure};
 use ha_core::state::Facts;
 use ha_core::state::command::Command;
-use ha_core::state::outage_history::FIRST_VERSION;
 use ha_proto::control as pb;
 use saved::SavedReport;
 use std::path::Path;
@@ -107,8 +106,6 @@ impl OutageHistory {
                 "{} cannot write to its disk, so its history may be outdated",
                 self.cx.member.name
             )
-        } else if facts.active_version < FIRST_VERSION {
-            "the cluster records outages only after every node has been upgraded".to_owned()
         } else {
             String::new()
         };
@@ -125,7 +122,7 @@ impl OutageHistory {
         r: pb::ReportOutagesRequest,
     ) -> Result<pb::ReportOutagesReply, RequestError> {
         let sample = self.sample().await?;
-        if !sample.may_propose || sample.facts.active_version < FIRST_VERSION {
+        if !sample.may_propose {
             return Err(RequestError::unavailable(
                 "this node cannot commit the report",
             ));
@@ -211,7 +208,7 @@ impl OutageHistory {
         let (mut saved, mut next_save) = (0, Instant::ZERO);
         while samples.changed().await.is_ok() {
             let sample = samples.borrow_and_update().clone();
-            let Some(sample) = sample.filter(|s| s.facts.active_version >= FIRST_VERSION) else {
+            let Some(sample) = sample.filter(|s| saved::is_created(&s.facts)) else {
                 continue;
             };
             let (now, revision) = (sample.now.boot, lock(&self.observer).revision());

@@ -9,14 +9,14 @@ mod sessions;
 mod summary;
 
 use crate::context::Context;
-use crate::error::{ErrorKind, RequestError, too_many_sign_ins, trust_error, wrong_password};
+use crate::error::{RequestError, too_many_sign_ins, trust_error, wrong_password};
 use crate::trust::{check_last_local_admin, message_reply, parse_access, propose_revoking};
 use crate::validate::check_name;
 use crate::work_queue::WorkQueue;
 use directory::{DirectorySignIns, directory_for};
 use ha_core::base::sync::lock;
 use ha_core::control::sign_in_throttle::SignInThrottle;
-use ha_core::state::trust::sign_in::{FIRST_VERSION, UserUpdate};
+use ha_core::state::trust::sign_in::UserUpdate;
 use ha_core::state::trust::{Access, Digest, TrustCommand};
 use ha_proto::control as pb;
 use ha_trust::password;
@@ -138,19 +138,15 @@ impl SignIns {
         lock(&self.links).note(from, Some(user));
     }
 
-    pub(crate) fn check_version(&self) -> Result<(), RequestError> {
-        let active = self.cx.consensus.facts().active_version;
-        // A node that has yet to load the state leaves the decision to the leader.
-        if active.0 == 0 || active >= FIRST_VERSION {
-            return Ok(());
-        }
-        Err(RequestError::failed_precondition(format!(
-            "sign-in passwords need active version {FIRST_VERSION}, and this cluster uses version {active}: upgrade ha-agent on every node first; until then, use `ha-cli ui`"
-        )))
+    pub(crate) async fn set_user(
+        &self,
+        r: pb::SetUserRequest,
+    ) -> Result<pb::TrustReply, RequestError> {
+        self.update_user(r, None).await
     }
 
     /// With `expect`, the change fails unless the user still has that key.
-    pub(crate) async fn set_user(
+    async fn update_user(
         &self,
         r: pb::SetUserRequest,
         expect: Option<Digest>,
@@ -231,7 +227,7 @@ impl SignIns {
             by: r.by,
             ..Default::default()
         };
-        self.set_user(request, Some(key)).await
+        self.update_user(request, Some(key)).await
     }
 
     async fn hash(
@@ -286,15 +282,11 @@ impl SignIns {
         for summary in self.summaries() {
             while let Some(text) = self.due(summary) {
                 let request = pb::RecordSignInsRequest {
-                    failures: text.clone(),
+                    failures: text,
                     ..Default::default()
                 };
-                match self.sessions.send_to_leader(request).await {
-                    Ok(()) => {}
-                    Err(error) if error.kind == ErrorKind::Unimplemented => {
-                        tracing::warn!("{text}")
-                    }
-                    Err(_) => return,
+                if self.sessions.send_to_leader(request).await.is_err() {
+                    return;
                 }
                 lock(summary).confirm(self.cx.env.clock.now());
             }

@@ -33,7 +33,7 @@ use crate::web_access::WebAccess;
 use ha_core::base::id::NodeId;
 use ha_core::base::time::{Instant, Timestamp};
 use ha_core::base::units::millis;
-use ha_core::base::version::{RecordVersion, VersionRange};
+use ha_core::base::version::{CURRENT, RecordVersion, VersionRange};
 use ha_core::control::conditions::{ConditionKind, direct_problem};
 use ha_core::control::controller::{Controller, FaultTolerance, RaftRole};
 use ha_core::control::owner_pauses;
@@ -692,49 +692,68 @@ fn describe_tolerance(facts: &Facts, tolerance: &FaultTolerance, one_disk: bool)
     format!("{who}{survivor}{disk}")
 }
 
-/// Describes the progress of an upgrade; empty if no agent supports a newer version.
+/// Describes the progress of an upgrade; empty if the active version is every member's newest.
 fn upgrade_progress(active: RecordVersion, members: &[(&str, VersionRange)]) -> String {
+    // The members' records say nothing here, because only a leader can update them.
+    if active < CURRENT.min && active != RecordVersion::default() {
+        return format!(
+            "version {active} is too old to run; the cluster serves again once a majority of the voters is upgraded and running, which activates version {} at once",
+            CURRENT.max
+        );
+    }
     let newest = members
         .iter()
         .map(|(_, record_versions)| record_versions.max)
         .max();
-    let Some(newest) = newest.filter(|newest| *newest > active) else {
-        return String::new();
-    };
+    let newest = newest.unwrap_or_default().max(active);
     let behind = members.iter().filter(|(_, s)| !s.contains(newest));
     let names: Vec<&str> = behind.map(|(name, _)| *name).collect();
-    if names.is_empty() {
-        return format!(
+    let names = names.join(", ");
+    match (newest > active, names.is_empty()) {
+        (false, true) => String::new(),
+        (false, false) => format!(
+            "version {active} is active; upgrade and start {names}, because an older release cannot take part"
+        ),
+        (true, true) => format!(
             "version {active} is active; {newest} is activated once all members have been up for a minute, after which a downgrade is impossible"
-        );
+        ),
+        (true, false) => format!(
+            "version {active} is active; {newest} is activated after you upgrade {names} (until then any node can be downgraded)"
+        ),
     }
-    format!(
-        "version {active} is active; {newest} is activated after you upgrade {} (until then any node can be downgraded)",
-        names.join(", ")
-    )
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn progress(active: u32, newest: [u32; 3]) -> String {
+        let record_versions = newest.map(|max| VersionRange {
+            min: RecordVersion(1),
+            max: RecordVersion(max),
+        });
+        let names = ["node-1", "node-2", "node-3"];
+        let members = Vec::from_iter(names.into_iter().zip(record_versions));
+        upgrade_progress(RecordVersion(active), &members)
+    }
+
     #[test]
     fn nodes_that_block_an_upgrade_are_named() {
-        let progress = |newest: [u32; 3]| {
-            let record_versions = newest.map(|max| VersionRange {
-                min: RecordVersion(1),
-                max: RecordVersion(max),
-            });
-            let members: Vec<_> = ["node-1", "node-2", "node-3"]
-                .into_iter()
-                .zip(record_versions)
-                .collect();
-            upgrade_progress(RecordVersion(1), &members)
-        };
-        assert_eq!(progress([1, 1, 1]), "");
-        assert!(progress([2, 1, 2]).contains("2 is activated after you upgrade node-2 ("));
-        assert!(progress([2, 1, 1]).contains("upgrade node-2, node-3 ("));
-        assert!(progress([2, 2, 2]).contains("2 is activated once all members"));
+        assert_eq!(progress(6, [6, 6, 6]), "");
+        assert!(progress(6, [7, 6, 7]).contains("7 is activated after you upgrade node-2 ("));
+        assert!(progress(6, [7, 6, 6]).contains("upgrade node-2, node-3 ("));
+        assert!(progress(6, [7, 7, 7]).contains("7 is activated once all members"));
+    }
+
+    #[test]
+    fn a_stopped_cluster_waits_for_a_majority_and_then_names_the_rest() {
+        assert_eq!(upgrade_progress(RecordVersion::default(), &[]), "");
+        for recorded in [[4, 4, 4], [6, 4, 6]] {
+            assert!(progress(4, recorded).contains("once a majority of the voters is upgraded"));
+        }
+        assert!(progress(7, [4, 4, 4]).contains("start node-1, node-2, node-3,"));
+        assert!(progress(7, [7, 7, 4]).contains("7 is active; upgrade and start node-3,"));
+        assert_eq!(progress(7, [7, 7, 7]), "");
     }
 
     #[test]

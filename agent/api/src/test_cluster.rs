@@ -23,7 +23,7 @@ use crate::node_checks::ConfigChecker;
 use crate::{Api, Consensus};
 use ha_config::ClusterFile;
 use ha_core::base::id::NodeId;
-use ha_core::base::version::{CURRENT, RecordVersion};
+use ha_core::base::version::CURRENT;
 use ha_core::control::controller::ControllerSettings;
 use ha_core::model::check::CheckKind;
 use ha_core::model::{Member, Role, StoredTimers};
@@ -71,19 +71,13 @@ impl TestCluster {
     /// Creates a cluster of `servers` nodes from the text of a `cluster.toml`, and waits until
     /// node 1 owns the VIP and as many nodes vote as can.
     pub async fn start(servers: u8, text: &str) -> TestCluster {
-        TestCluster::start_at(CURRENT.max, servers, text).await
-    }
-
-    /// The leader activates the newest version a minute later.
-    pub async fn start_at(version: RecordVersion, servers: u8, text: &str) -> TestCluster {
         let mut cluster = TestCluster {
             file: ha_config::parse_cluster("cluster.toml", text).unwrap(),
             network: Network::install(),
             machines: BTreeMap::new(),
             agents: BTreeMap::new(),
         };
-        ha_node::stored_defaults::adapt(&mut cluster.file.config, text, version);
-        cluster.create(version, text).await;
+        cluster.create(text).await;
         for number in 2..=servers {
             let token = cluster.token(1, Role::Server).await;
             cluster.join(number, Role::Server, &token).await.unwrap();
@@ -100,7 +94,7 @@ impl TestCluster {
     }
 
     /// What `ha-agent init` does, followed by a start.
-    async fn create(&mut self, version: RecordVersion, text: &str) {
+    async fn create(&mut self, text: &str) {
         let machine = Machine::new(member(1, Role::Server));
         let cluster_id = NodeId::from_random(CLUSTER_ID);
         let authority = keys::create_authority(&machine, cluster_id, &self.file.config);
@@ -112,7 +106,7 @@ impl TestCluster {
             Command::Found {
                 cluster_id,
                 timing: settings.stored.timers.timing,
-                version,
+                version: CURRENT.max,
             },
             Command::Trust(authority),
             Command::AddMember(machine.member.clone()),
@@ -250,7 +244,7 @@ impl TestCluster {
         agent.unwrap().node.consensus.shutdown().await;
     }
 
-    /// Until this is called, the node answers the check of a configuration as an older release does.
+    /// Until this is called, the node cannot check a configuration.
     pub fn attach_checker(&self, number: u8, checker: impl ConfigChecker + 'static) {
         self.agents[&number]
             .api

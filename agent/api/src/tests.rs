@@ -242,7 +242,7 @@ async fn a_change_unsupported_by_one_node_is_refused_with_its_reason() {
         .unwrap()
         .into_inner();
     assert_eq!(reply.version, 3);
-    let [absent, old] = &reply.warnings[..] else {
+    let [absent, failed] = &reply.warnings[..] else {
         panic!("{reply:?}");
     };
     assert!(
@@ -250,8 +250,8 @@ async fn a_change_unsupported_by_one_node_is_refused_with_its_reason() {
         "{absent}"
     );
     assert!(
-        old.starts_with("node-3") && old.contains("older release"),
-        "{old}"
+        failed.starts_with("node-3") && failed.contains("cannot check"),
+        "{failed}"
     );
 }
 

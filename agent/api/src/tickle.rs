@@ -64,8 +64,6 @@ impl Tickles {
             .await
         {
             Ok(reply) => encoding::decode_reply(&reply),
-            // Agents before 0.3 do not know the RPC.
-            Err(error) if error.is_unimplemented() => Some(UpdateReply::Declined),
             Err(error) => {
                 tracing::debug!(member = %to.name, ?error, "client connections not shared");
                 None

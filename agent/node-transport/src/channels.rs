@@ -148,16 +148,7 @@ impl PeerChannels {
         let sending = async {
             if let Some(streams) = pooled {
                 let stream = streams.to(&to, || self.client(&to))?;
-                match stream.ask(body.clone()).await {
-                    // An older agent in a rolling upgrade accepts heartbeats only as unary calls.
-                    Err(status) if streams.is_unsupported(&status) => {
-                        let answer = self.ask(&to, call, body).await;
-                        // It may come back upgraded.
-                        let answer = answer.inspect_err(|_| streams.forget(to.node))?;
-                        return Ok(answer.into_inner().body);
-                    }
-                    answer => return answer,
-                }
+                return stream.ask(body).await;
             }
             let answer = self.ask(&to, call, body).await?;
             Ok(answer.into_inner().body)
@@ -183,13 +174,13 @@ impl PeerChannels {
         }
     }
 
-    /// Sends a history request. `None`: the peer runs 0.2, which does not know the request.
+    /// Sends a history request.
     pub async fn history(
         &self,
         to: &CallTarget,
         request: &HistoryRequest,
         within: Duration,
-    ) -> Result<Option<HistoryReply>, CallError> {
+    ) -> Result<HistoryReply, CallError> {
         let sending = async {
             self.client(to)?
                 .history(revert_guard::encode_request(request))
@@ -198,9 +189,7 @@ impl PeerChannels {
         let failed = |what| CallError::NoAnswer(format!("{}: {what}", to.at));
         match tokio::time::timeout(within, sending).await {
             Ok(Ok(reply)) => revert_guard::decode_reply(to.node, reply.get_ref())
-                .map(Some)
                 .ok_or_else(|| failed("malformed history")),
-            Ok(Err(status)) if status.code() == Code::Unimplemented => Ok(None),
             Ok(Err(status)) => Err(call_error(&status)),
             Err(_) => Err(failed("timed out")),
         }
@@ -324,7 +313,7 @@ impl Peers for SharedPeers {
         to: CallTarget,
         request: HistoryRequest,
         within: Duration,
-    ) -> Boxed<Result<Option<HistoryReply>, CallError>> {
+    ) -> Boxed<Result<HistoryReply, CallError>> {
         let peers = self.0.clone();
         Box::pin(async move { peers.history(&to, &request, within).await })
     }

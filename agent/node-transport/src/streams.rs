@@ -22,8 +22,8 @@ use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::AbortHandle;
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::Status;
 use tonic::transport::Channel;
-use tonic::{Code, Status};
 
 /// Queued requests per peer. The stream is closed at this limit.
 const QUEUED_MAX: usize = 16;
@@ -73,9 +73,8 @@ impl StreamPool {
     ) -> Result<Arc<PeerStream>, E> {
         let (mut open, now) = (lock(&self.open), self.trust.live());
         let found = open.get(&peer.node).filter(|pooled| {
-            let ended = &lock(&pooled.stream.waiting).ended;
-            let stays = ended.as_ref().is_none_or(|why| self.is_unsupported(why));
-            pooled.at == peer.at && Arc::ptr_eq(&pooled.credentials, &now) && stays
+            let is_open = lock(&pooled.stream.waiting).ended.is_none();
+            pooled.at == peer.at && Arc::ptr_eq(&pooled.credentials, &now) && is_open
         });
         if let Some(pooled) = found {
             return Ok(pooled.stream.clone());
@@ -91,12 +90,6 @@ impl StreamPool {
         };
         open.insert(peer.node, pooled);
         Ok(stream)
-    }
-
-    /// Whether a stream ended because the peer has no heartbeat RPC. Such a stream is not reopened,
-    /// and fails every request at once, until it is forgotten.
-    pub(crate) fn is_unsupported(&self, why: &Status) -> bool {
-        self.kind == StreamKind::Heartbeats && why.code() == Code::Unimplemented
     }
 
     /// Discards the stream, so that the next request opens a new one.

@@ -11,7 +11,7 @@ use ha_core::model::{Timing, TimingSettings};
 use ha_setup::preflight::{self, Finding, PreflightContext, PreflightStage, Verdict};
 use ha_setup_bootstrap::JoinOutcome;
 use ha_setup_bootstrap::identity::Identity;
-use ha_setup_bootstrap::preview::{self, PreviewError};
+use ha_setup_bootstrap::preview;
 use ha_trust::token::Token;
 use std::path::{Path, PathBuf};
 
@@ -149,13 +149,9 @@ pub(super) async fn join(
     Ok(())
 }
 
-/// A leader before 0.4.0 cannot be asked. The running node then reports what it cannot serve.
 async fn require_native_support(address: &str, token: &Token, name: &str) -> Result<(), BoxError> {
-    let obstacles = match preview::ask(address, token, name, ha_setup_bootstrap::JOIN_TIMEOUT).await
-    {
-        Err(PreviewError::Unsupported) => Vec::new(),
-        preview => preview?.native_obstacles,
-    };
+    let preview = preview::ask(address, token, name, ha_setup_bootstrap::JOIN_TIMEOUT).await?;
+    let obstacles = preview.native_obstacles;
     if obstacles.is_empty() {
         return Ok(());
     }

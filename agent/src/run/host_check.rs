@@ -6,7 +6,7 @@ use super::services::{OwnerProbeStatus, Services};
 use super::stalls::SharedStalls;
 use ha_api::backup::BackupStatus;
 use ha_api::journal::LocalJournal;
-use ha_core::base::id::{Epoch, ServerId};
+use ha_core::base::id::ServerId;
 use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
 use ha_core::control::controller::Stalls;
@@ -146,8 +146,7 @@ impl SelfCheck for HostCheck {
 
     fn vip_probe(&self) -> VipObservation {
         let mut seen = self.vip_probe.borrow().clone();
-        // Without an epoch, record version 2 may not be active.
-        seen.overloaded = seen.epoch != Epoch::default() && self.proxy.is_overloaded();
+        seen.overloaded = self.proxy.is_overloaded();
         let native = self.vips.native_mode();
         seen.is_proxy_only = ha_os::WINDOWS && native.is_none();
         if let Some(outage) = native.and_then(|vips| vips.outage()) {

@@ -9,6 +9,7 @@ use ha_core::base::sync::lock;
 use ha_core::base::time::{Instant, Timestamp};
 use ha_core::control::controller::{Controller, Stalls};
 use ha_core::state::Facts;
+use ha_core::state::command::Command;
 use ha_core::state::events::typed::TypedEvent;
 use ha_node::driver::DriverHandle;
 use ha_node::environment::Environment;
@@ -150,7 +151,7 @@ pub async fn record_stalls(env: Environment, consensus: Consensus, driver: Drive
                 node,
             };
             // Only the leader can commit the event.
-            let record = || consensus.propose(facts.record(event.clone()).stamp(at, ""));
+            let record = || consensus.propose(Command::Record(event.clone()).stamp(at, ""));
             if is_written(&facts, &event, stalls.last_at) || record().await.is_ok() {
                 recorded.insert(id, ReportedStalls { stalls, at: now });
             }

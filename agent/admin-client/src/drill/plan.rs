@@ -3,15 +3,12 @@
 use ha_core::base::units::{count, span};
 use ha_core::control::availability::port_of_subject;
 use ha_core::control::conditions::ConditionKind;
-use ha_core::control::drill::{Fault, SURVIVOR_FIRST_VERSION};
+use ha_core::control::drill::Fault;
 use ha_proto::AdminMode;
 use ha_proto::control::{Condition, DrillNode, DrillSurveyReply, StatusReply};
 use serde::{Deserialize, Serialize};
 
 use crate::health::is_healthy;
-
-/// The first record version whose agents support drills.
-const FIRST_VERSION: u32 = 2;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Step {
@@ -65,7 +62,6 @@ fn refused(why: String) -> Refusal {
 
 /// Checks that the cluster is fit for a drill.
 pub fn check_cluster(status: &StatusReply) -> Result<(), Refusal> {
-    check_release(status)?;
     let remedy = "a drill needs a healthy cluster that can lose a node: see `ha-cli status`";
     match leader_problem(status).or_else(|| health_problem(status)) {
         Some(why) => Err(Refusal {
@@ -80,26 +76,6 @@ pub fn check_cluster(status: &StatusReply) -> Result<(), Refusal> {
 pub(super) fn leader_problem(status: &StatusReply) -> Option<String> {
     let is_cut_off = status.leader.is_empty() || status.answered_by != status.leader;
     is_cut_off.then(|| format!("{} cannot reach the leader", status.answered_by))
-}
-
-/// Checks the release of the agents, because an old leader could not explain the refusal.
-fn check_release(status: &StatusReply) -> Result<(), Refusal> {
-    if status.active_version >= FIRST_VERSION {
-        return Ok(());
-    }
-    let releases = status
-        .nodes
-        .iter()
-        .map(|n| format!("{} runs {}", n.name, n.version));
-    let releases = releases.collect::<Vec<_>>().join(", ");
-    let message = format!("a drill needs a release after 0.2.0 on every node: {releases}");
-    let remedy =
-        "upgrade all nodes, and wait until `ha-cli status` shows that the upgrade is complete";
-    Err(Refusal {
-        message,
-        remedy,
-        is_unknown_node: false,
-    })
 }
 
 /// Whether the condition is a hang in a backend without `avoid_hung`, which must refuse nothing.
@@ -151,17 +127,8 @@ pub(super) fn health_problem(status: &StatusReply) -> Option<String> {
         .endures
         .as_ref()
         .is_some_and(|t| t.deaths == t.without_quorum);
-    if !loses_quorum {
-        return None;
-    }
-    if status.nodes.len() > 2 {
-        return Some("losing one node can cost the quorum".to_owned());
-    }
-    let is_too_old = status.active_version < SURVIVOR_FIRST_VERSION.0;
-    is_too_old.then(|| {
-        "a drill on two servers needs a release after 0.5.0 on both: upgrade them, and wait until `ha-cli status` shows that the upgrade is complete"
-            .to_owned()
-    })
+    (loses_quorum && status.nodes.len() > 2)
+        .then(|| "losing one node can cost the quorum".to_owned())
 }
 
 /// The paths of the servers that accept no clients.
@@ -412,7 +379,6 @@ pub(super) mod tests {
             name: name.to_owned(),
             state: "follower".to_owned(),
             admin: "ready".to_owned(),
-            version: "0.2.0".to_owned(),
             ..NodeStatus::default()
         };
         StatusReply {
@@ -427,7 +393,6 @@ pub(super) mod tests {
                 deaths: 1,
                 ..Endurance::default()
             }),
-            active_version: FIRST_VERSION,
             ..StatusReply::default()
         }
     }
@@ -558,15 +523,12 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn only_two_upgraded_servers_may_lose_their_quorum() {
+    fn only_two_servers_may_lose_their_quorum() {
         let mut status = healthy();
         status.endures.as_mut().unwrap().without_quorum = 1;
-        status.active_version = 5;
         assert!(health_problem(&status).unwrap().contains("cost the quorum"));
         status.nodes.pop();
         assert_eq!(health_problem(&status), None);
-        status.active_version = 4;
-        assert!(health_problem(&status).unwrap().contains("after 0.5.0"));
     }
 
     #[test]
@@ -605,21 +567,6 @@ pub(super) mod tests {
         let plan = Plan::new(&survey, &[], &[Fault::Kill]).unwrap();
         let steps = Vec::from_iter(plan.possible_steps().map(|s| (s.node.as_str(), s.fault)));
         assert_eq!(steps, [("b", Fault::Suspend), ("b", Fault::Kill)]);
-    }
-
-    #[test]
-    fn an_old_release_is_named() {
-        assert_eq!(check_release(&healthy()), Ok(()));
-        let old = StatusReply {
-            active_version: 1,
-            ..healthy()
-        };
-        assert!(
-            check_release(&old)
-                .unwrap_err()
-                .message
-                .contains("b runs 0.2.0")
-        );
     }
 
     #[test]

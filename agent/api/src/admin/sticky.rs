@@ -109,7 +109,6 @@ fn binding_info(
 ) -> pb::BindingInfo {
     pb::BindingInfo {
         table: key.table.to_string(),
-        group: key.table.to_string(),
         client: key.client.to_string(),
         server,
         address: entry.host.to_string(),

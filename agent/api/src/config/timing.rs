@@ -2,10 +2,9 @@
 
 use super::line_of;
 use crate::context::quorum::ControllerStatus;
-use ha_config::{ClusterFile, Problem};
+use ha_config::{ClusterFile, Problem, with_current_keys};
 use ha_core::base::id::NodeId;
 use ha_core::base::time::format_duration;
-use ha_core::base::version::RecordVersion;
 use ha_core::control::controller::RaftRole;
 use ha_core::model::{ClusterConfig, OnQuorumLoss, TimersReport, TimingSettings};
 use ha_core::state::timing::{Retiming, TimingPhase, TimingTask};
@@ -14,8 +13,6 @@ use ha_proto::control::TimingProgress;
 use std::collections::BTreeMap;
 use tokio::sync::Mutex;
 
-/// The first record version that can store a change.
-const FIRST_VERSION: RecordVersion = RecordVersion(3);
 const KEPT: &str =
     "a rollback keeps `timing` and `failover_timeout`: change them with `ha-cli apply`";
 const HOW_TO_RESTART: &str = "one node at a time and the VIP owner last";
@@ -48,7 +45,7 @@ impl ClusterTiming {
     ) -> Result<Option<Retiming>, Problem> {
         let problem = |key: &str, found, remedy| Problem {
             file: file.to_owned(),
-            line: line_of(text, key),
+            line: line_of(&with_current_keys(text), key),
             key: format!("cluster.{key}"),
             found,
             remedy,
@@ -79,9 +76,6 @@ impl ClusterTiming {
         };
         let key = if from.timing != to.timing {
             "timing"
-        } else if line_of(text, "promise") > 0 {
-            // The older name of the key.
-            "promise"
         } else {
             "failover_timeout"
         };
@@ -116,12 +110,6 @@ impl ClusterTiming {
             return Some((
                 format!("this timing needs a failover timeout of at least {least}"),
                 "raise `failover_timeout`, or set `timing` too".to_owned(),
-            ));
-        }
-        if facts.active_version < FIRST_VERSION {
-            return Some((
-                format!("the change needs record version {FIRST_VERSION} and the cluster uses version {}", facts.active_version),
-                "upgrade ha-agent on every node and wait a minute; `ha-cli status` names the nodes that still need the upgrade".to_owned(),
             ));
         }
         if let Some(steps) = steps_without_survivors(facts, config) {
@@ -276,7 +264,6 @@ impl ActiveText {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ha_core::model::Timing;
 
     #[test]
     fn the_refusal_lists_only_the_steps_that_remain() {
@@ -306,23 +293,5 @@ mod tests {
             let steps = steps_without_survivors(&facts, &config(wanted)).unwrap();
             assert!(steps.starts_with(first) && steps.ends_with(last), "{steps}");
         }
-    }
-
-    #[test]
-    fn a_change_needs_version_3() {
-        let cluster = ClusterTiming {
-            settings: Timing::Lan.into(),
-            is_kept: false,
-            reachable: BTreeMap::new(),
-        };
-        let obstacle = |version| {
-            let facts = Facts {
-                active_version: RecordVersion(version),
-                ..Facts::default()
-            };
-            cluster.obstacle(&facts, &facts.config, Timing::Wan.into())
-        };
-        assert!(obstacle(2).unwrap().0.contains("needs record version 3"));
-        assert_eq!(obstacle(3), None);
     }
 }

@@ -53,7 +53,7 @@ impl Context {
         let (mut running, mut out_of_date) = (BTreeMap::new(), BTreeSet::new());
         for (node, answer) in join_all(answers).await {
             match answer {
-                Ok(reply) => drop(running.insert(node, reply.map(|reply| reply.history))),
+                Ok(reply) => drop(running.insert(node, Some(reply.history))),
                 Err(CallError::OutOfDate(_)) => drop(out_of_date.insert(node)),
                 Err(_) => {}
             }

@@ -6,7 +6,7 @@ use super::remote::{Recipients, merge};
 use crate::context::direct::ReportedCounts;
 use crate::test_state::{add_member, apply, configure};
 use ha_core::base::id::{NodeId, ServerId};
-use ha_core::control::controller::{NEVER_OWNS_VIP, NodeReport};
+use ha_core::control::controller::{NEVER_OWNS_VIP, NodeReport, ObstacleKind};
 use ha_core::model::{ClusterConfig, Member, Role};
 use ha_core::routing::direct::DirectConnection;
 use ha_core::routing::view::Routes;
@@ -240,7 +240,10 @@ fn a_short_page_has_sessions_of_every_node() {
 fn node_2_reports(why_not: &str) -> BTreeMap<NodeId, NodeReport> {
     let mut report = NodeReport {
         why_not: why_not.into(),
-        obstacle: ha_core::control::controller::ObstacleKind::of_older_text(why_not),
+        obstacle: match why_not {
+            NEVER_OWNS_VIP => ObstacleKind::NeverOwnsVip,
+            _ => ObstacleKind::Other,
+        },
         ..NodeReport::default()
     };
     report.direct.unsupported = "it uses packet mode".into();

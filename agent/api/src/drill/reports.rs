@@ -16,11 +16,6 @@ pub(crate) async fn store(
     cx: &Context,
     r: pb::StoreDrillReportRequest,
 ) -> Result<pb::StoreDrillReportReply, RequestError> {
-    if cx.consensus.facts().active_version < DrillReport::FIRST_VERSION {
-        return Err(RequestError::failed_precondition(
-            "the cluster stores drill reports only after the upgrade of all nodes to 0.5.0 is complete",
-        ));
-    }
     let (drill, json) = (r.drill, r.json);
     fits("drill", &drill, DRILL_MAX)?;
     if !(1..=DrillReport::SIZE_MAX).contains(&json.len()) {

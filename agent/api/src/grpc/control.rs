@@ -437,19 +437,6 @@ impl ControlService {
         }
     }
 
-    /// Checks the active version here, because an older leader could not explain its refusal.
-    pub(super) async fn set_user_if_supported(
-        &self,
-        origin: &Origin,
-        r: pb::SetUserRequest,
-    ) -> RpcResult<pb::TrustReply> {
-        self.api.sign_ins.check_version()?;
-        match self.leader(origin).await? {
-            Some(leader) => forward(&leader, "SetUser", origin, r).await,
-            None => Ok(Response::new(self.api.sign_ins.set_user(r, None).await?)),
-        }
-    }
-
     /// Takes the user's name from the session. The node that knows the browser's address verifies
     /// the current password, so that the limits on sign-ins apply.
     pub(super) async fn change_own_password(

@@ -199,7 +199,7 @@ methods! {
     AddUser add_user(AddUserRequest) -> RenewReply: ADMIN change leader trust::add_user;
     Users users(UsersRequest) -> UsersReply: ADMIN read leader trust::users;
     RemoveUser remove_user(RemoveUserRequest) -> TrustReply: ADMIN change leader trust::remove_user;
-    SetUser set_user(SetUserRequest) -> TrustReply: ADMIN change custom set_user_if_supported;
+    SetUser set_user(SetUserRequest) -> TrustReply: ADMIN change leader sign_ins.set_user;
     ChangePassword change_password(ChangePasswordRequest) -> TrustReply: VIEWER change custom change_own_password;
     RecordSignIns record_sign_ins(RecordSignInsRequest) -> RecordSignInsReply: MEMBER unattributed local sign_ins.record_sign_ins;
     Renew renew(RenewRequest) -> RenewReply: VIEWER read custom renew_own;

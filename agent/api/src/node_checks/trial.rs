@@ -93,7 +93,7 @@ impl NodeChecks {
         self.queue.run(self.queue.reserve(true)?, plan).await
     }
 
-    /// A node that is unreachable or runs an older release reports no failure.
+    /// An unreachable node reports no failure.
     async fn ask_to_try(&self, node: NodeId, text: &str) -> Vec<pb::FailedCheck> {
         let request = pb::CheckConfigRequest {
             text: text.to_owned(),

@@ -161,7 +161,7 @@ fn period(
     pb::OutagePeriod {
         start_ms: period.start.0,
         end_ms: period.end.0,
-        // An older client would count any other period as downtime.
+        // Clients count any other period as downtime.
         is_unknown: matches!(period.state, None | Some(ServiceState::Removed)),
         is_planned: period.state.is_some_and(ServiceState::is_planned),
         is_ongoing: period.end == now,

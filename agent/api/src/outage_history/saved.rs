@@ -2,10 +2,10 @@
 
 use ha_core::base::sync::lock;
 use ha_core::base::time::Timestamp;
-use ha_core::base::version::CURRENT;
+use ha_core::base::version::{CURRENT, RecordVersion};
 use ha_core::state::Facts;
 use ha_core::state::command::{Command, StampedCommand};
-use ha_core::state::outage_history::{FIRST_VERSION, Report};
+use ha_core::state::outage_history::Report;
 use ha_trust::keyring::write_private;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -16,11 +16,16 @@ use std::time::Duration;
 const FILE: &str = "pending-outages";
 const WRITE_WITHIN: Duration = Duration::from_secs(1);
 
+/// False until the node has replayed or received the entry that names the cluster.
+pub(super) fn is_created(facts: &Facts) -> bool {
+    facts.active_version != RecordVersion::default()
+}
+
 /// The record names the cluster, because a data directory may be reused for another one.
 pub(super) fn encode(facts: &Facts, report: Report) -> Vec<u8> {
     let stamped = Command::RecordAvailability(report)
         .stamp(Timestamp::default(), &facts.cluster_id.to_string());
-    ha_format::encode(facts.active_version.max(FIRST_VERSION), &stamped).unwrap_or_default()
+    ha_format::encode(facts.active_version.max(CURRENT.min), &stamped).unwrap_or_default()
 }
 
 pub(super) fn decode(facts: &Facts, bytes: &[u8]) -> Option<Report> {
@@ -57,7 +62,7 @@ impl SavedReport {
 
     /// Returns the loaded report once, when enough of the Raft log has been replayed to check it.
     pub(super) fn take_loaded(&self, facts: &Facts) -> Option<Report> {
-        let bytes = lock(&self.loaded).take_if(|_| facts.active_version >= FIRST_VERSION)?;
+        let bytes = lock(&self.loaded).take_if(|_| is_created(facts))?;
         decode(facts, &bytes)
     }
 

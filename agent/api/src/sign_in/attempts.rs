@@ -100,7 +100,11 @@ impl Attempts {
             }
             throttle.withdraw(account, attempt.id);
             throttle.link(&Vec::from_iter(attempt.aliases.iter().filter_map(parse)));
-        } else if !throttle.begin(self.cx.env.clock.now(), account, spelling, attempt.id) {
+            return Ok(());
+        }
+        let spelling = spelling
+            .ok_or_else(|| RequestError::invalid_argument("invalid spelling: expected 32 bytes"))?;
+        if !throttle.begin(self.cx.env.clock.now(), account, spelling, attempt.id) {
             return Err(RequestError::resource_exhausted("too many failed sign-ins"));
         }
         Ok(())

@@ -15,7 +15,7 @@ use ha_core::base::id::NodeId;
 use ha_core::base::sync::lock;
 use ha_core::state::command::Command;
 use ha_core::state::trust::directory::DirectoryGrant;
-use ha_core::state::trust::sign_in::{FIRST_VERSION, SESSIONS_PER_USER_MAX, Session, UserSession};
+use ha_core::state::trust::sign_in::{SESSIONS_PER_USER_MAX, Session, UserSession};
 use ha_core::state::trust::{Access, Digest, TrustCommand};
 use ha_proto::{Message as _, control as pb};
 use ha_trust::PENDING_SIGN_INS_FILE;
@@ -176,9 +176,6 @@ impl Sessions {
 
     /// Returns whether the leader has decided.
     async fn commit(&self, one: &Pending) -> bool {
-        if self.cx.consensus.facts().active_version < FIRST_VERSION {
-            return false;
-        }
         let request = pb::RecordSignInsRequest {
             sessions: vec![encode(one)],
             ..Default::default()
@@ -211,11 +208,8 @@ impl Sessions {
         let (facts, now) = (self.cx.consensus.facts(), self.cx.env.clock.wall());
         lock(&self.pending).retain(|_, one| {
             let is_current = now < one.record.session.expires;
-            match one.is_committed {
-                true => is_current && facts.trust.lacks_session(&one.record),
-                // The audit log needs an expired session too, if the cluster can record it.
-                false => is_current || !(1..FIRST_VERSION.0).contains(&facts.active_version.0),
-            }
+            // The audit log needs an uncommitted session even after it has expired.
+            !one.is_committed || is_current && facts.trust.lacks_session(&one.record)
         });
         self.save().await;
     }

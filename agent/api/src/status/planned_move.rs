@@ -36,7 +36,6 @@ fn effect(controller: &Controller, node: NodeId) -> pb::MoveEffect {
         Err(ResetCause::NoProxy) => "no frontend uses the proxy",
         Err(ResetCause::TurnedOff) => "cluster.toml has on_move = \"reset\"",
         Err(ResetCause::Routed) => "the cluster has a routed VIP",
-        Err(ResetCause::OlderRelease) => "the upgrade of the cluster is not complete",
         Err(ResetCause::Node) => {
             "one of the two nodes has a floating IP, native mode, vip = \"bind\", an older kernel or a fault"
         }

@@ -9,7 +9,7 @@ use ha_core::control::conditions::{Condition, ConditionKind};
 use ha_core::model::Severity;
 use ha_core::routing::spread::{Readiness, Spread};
 use ha_core::state::overlay::Overlay;
-use ha_core::state::rebalancing::{RebalanceEnd, Rebalancing};
+use ha_core::state::rebalancing::RebalanceEnd;
 use ha_core::state::{Facts, placement};
 use ha_proto::control as pb;
 use ha_proto::{RebalanceState, ShareState};
@@ -120,13 +120,10 @@ pub(crate) fn describe(facts: &Facts, spread: &Spread) -> pb::Spread {
         servers: servers.collect(),
         moves: plan.moves as u64,
         uneven: plan.is_uneven,
-        refusal: match &spread.refusal {
-            Some(refusal) => refusal.to_string(),
-            None if facts.active_version < Rebalancing::FIRST_VERSION => {
-                "the upgrade of all nodes to 0.5.0 is not complete".to_owned()
-            }
-            None => String::new(),
-        },
+        refusal: spread
+            .refusal
+            .as_ref()
+            .map_or_else(String::new, ToString::to_string),
         rebalancing: None,
     }
 }

@@ -1,7 +1,6 @@
 //! Stored drill reports through the API.
 
 use super::*;
-use ha_core::base::version::RecordVersion;
 use ha_core::state::drill_reports::DrillReport;
 
 async fn store(cluster: &TestCluster, drill: u8, size: usize) -> Result<(), Code> {
@@ -31,10 +30,4 @@ async fn the_latest_reports_are_stored_once_and_outlive_the_quorum() {
         .await;
     let numbers = Vec::from_iter(reply.unwrap().get_ref().reports.iter().map(|r| r.number));
     assert_eq!(numbers, Vec::from_iter((3..=12_u64).rev()));
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_report_is_refused_before_version_4() {
-    let cluster = TestCluster::start_at(RecordVersion(3), 1, SITE).await;
-    assert_eq!(store(&cluster, 1, 2).await, Err(Code::FailedPrecondition));
 }

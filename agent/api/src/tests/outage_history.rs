@@ -4,7 +4,6 @@ mod split_brain;
 
 use super::*;
 use crate::test_cluster::PausedClock;
-use ha_core::base::version::RecordVersion;
 use ha_core::control::controller::Event;
 use ha_core::routing::connects::Connect;
 use ha_node::environment::Clock as _;
@@ -254,10 +253,8 @@ async fn a_failed_port_stays_critical_through_a_failover_until_it_opens() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_history_lasts_from_the_upgrade_or_addition_until_the_removal() {
-    let cluster = TestCluster::start_at(RecordVersion(3), 3, SITE).await;
-    let before_upgrade = after(10).await;
-    assert_eq!(outages(&cluster, 1).await.services, []);
+async fn a_history_lasts_from_the_addition_until_the_removal() {
+    let cluster = TestCluster::start(3, SITE).await;
     let renamed = after(90).await;
     cluster
         .admin(1)
@@ -266,7 +263,6 @@ async fn a_history_lasts_from_the_upgrade_or_addition_until_the_removal() {
         .unwrap();
     after(10).await;
     let all = outages(&cluster, 2).await.services;
-    assert!(all[0].since_ms > before_upgrade);
     assert!(
         all[0]
             .until_ms
@@ -328,15 +324,6 @@ async fn an_outage_is_planned_only_if_every_server_was_taken_out() {
     set_state(&cluster, "b", "maint").await;
     expected.push(("no-server", crashed, after(10).await));
     expect(&cluster, &[1, 2], &expected).await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_drain_keeps_its_old_cause_until_the_upgrade_has_finished() {
-    let cluster = TestCluster::start_at(RecordVersion(4), 3, SITE).await;
-    let began = after(3).await;
-    set_state(&cluster, "a", "drain").await;
-    set_state(&cluster, "b", "drain").await;
-    expect(&cluster, &[1, 2], &[("no-server", began, after(5).await)]).await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::test_cluster::PausedClock;
-use ha_core::base::version::RecordVersion;
 use ha_core::state::command::Command;
 use ha_core::state::stick::{StickEntry, StickKey};
 use ha_node::environment::Clock;
@@ -136,7 +135,7 @@ async fn nobody_moves_after_a_dry_run_a_cancellation_or_a_failure() {
 
 #[tokio::test(start_paused = true)]
 async fn a_refusal_names_its_cause() {
-    let cluster = TestCluster::start_at(RecordVersion(3), 1, &site()).await;
+    let cluster = TestCluster::start(1, &site()).await;
     let unknown = pb::RebalanceRequest {
         backend: "nope".into(),
         ..Default::default()
@@ -144,7 +143,6 @@ async fn a_refusal_names_its_cause() {
     for (request, cause) in [
         (with_idle(0), "at least 1s"),
         (unknown, "unknown backend nope"),
-        (with_idle(1), "upgrade"),
     ] {
         let refusal = cluster.admin(1).rebalance(request).await.unwrap_err();
         assert!(refusal.message().contains(cause), "{refusal}");

@@ -2,7 +2,6 @@
 
 use super::usability::set_state;
 use super::*;
-use ha_core::base::version::RecordVersion;
 use ha_core::state::events::rating::rated;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -151,13 +150,10 @@ async fn a_patch_outlasts_the_reboot_and_is_recalled_once_after_a_day() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nothing_is_announced_without_quorum_or_beside_an_older_release() {
+async fn nothing_is_announced_without_quorum() {
     let mut cluster = start().await;
     cluster.kill(1).await;
     cluster.kill(3).await;
     sleep(10 * SECOND).await;
     assert_eq!(announce(&cluster, 2).await, "no-quorum");
-    drop(cluster);
-    let cluster = TestCluster::start_at(RecordVersion(5), 3, &site()).await;
-    assert_eq!(announce(&cluster, 2).await, "older-release");
 }

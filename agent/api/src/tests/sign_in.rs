@@ -477,23 +477,6 @@ async fn the_allowed_networks_limit_sign_ins_on_every_listener() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_password_is_refused_until_the_upgrade_is_complete() {
-    let cluster = TestCluster::start_at(ha_core::base::version::RecordVersion(2), 3, SITE).await;
-    let request = pb::SetUserRequest {
-        name: "alice".into(),
-        role: "admin".into(),
-        password: PASSWORD.into(),
-        create: true,
-        ..Default::default()
-    };
-    let refusal = cluster.admin(2).set_user(request).await.unwrap_err();
-    assert!(
-        refusal.message().contains("upgrade ha-agent on every node"),
-        "{refusal}"
-    );
-}
-
-#[tokio::test(start_paused = true)]
 async fn only_an_unconfirmed_sign_out_warns() {
     let cluster = start().await;
     for is_cut_off in [false, true] {

@@ -1,7 +1,6 @@
-//! Unusable addresses, and notations that older members cannot parse.
+//! Unusable addresses, and other notations of a value.
 
 use super::*;
-use ha_core::base::version::RecordVersion;
 
 async fn send(cluster: &TestCluster, request: pb::ApplyRequest) -> pb::ApplyReply {
     cluster.admin(1).apply(request).await.unwrap().into_inner()
@@ -57,8 +56,9 @@ async fn a_file_with_the_active_settings_reports_no_changes() {
     assert_eq!((reply.version, reply.changes.len()), (2, 0));
 }
 
-async fn refused_keys(version: RecordVersion) -> Vec<String> {
-    let cluster = TestCluster::start_at(version, 1, SITE).await;
+#[tokio::test(start_paused = true)]
+async fn a_netmask_and_a_twelve_hour_clock_are_accepted() {
+    let cluster = TestCluster::start(1, SITE).await;
     let text = SITE.replace("/24", "/255.255.255.0")
         + "[[notify]]\nname = 'n'\nwebhook = 'https://a.example.org/'\nhours = '7 AM-6 PM UTC'";
     let request = pb::ApplyRequest {
@@ -66,15 +66,5 @@ async fn refused_keys(version: RecordVersion) -> Vec<String> {
         ..apply(text)
     };
     let reply = send(&cluster, request).await;
-    reply.problems.into_iter().map(|p| p.key).collect()
-}
-
-#[tokio::test(start_paused = true)]
-async fn version_3_refuses_new_notations() {
-    assert_eq!(refused_keys(RecordVersion(3)).await, ["address", "hours"]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn version_4_accepts_new_notations() {
-    assert_eq!(refused_keys(RecordVersion(4)).await, Vec::<String>::new());
+    assert_eq!(reply.problems, []);
 }

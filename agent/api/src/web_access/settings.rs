@@ -12,7 +12,7 @@ use ha_core::control::web_ui::{
 use ha_core::model::ClusterConfig;
 use ha_core::state::Facts;
 use ha_core::state::trust::TrustCommand;
-use ha_core::state::web_ui::{ALLOW_MAX, DEFAULT_PORT, FIRST_VERSION, WebCertificate, WebUiState};
+use ha_core::state::web_ui::{ALLOW_MAX, DEFAULT_PORT, WebCertificate, WebUiState};
 use ha_proto::control as pb;
 use ha_trust::seal::SealKey;
 use ha_trust::web::{create_authority, import, is_dns_name, issue};
@@ -146,11 +146,6 @@ pub(super) fn enabled(
     seal: &SealKey,
     now: Timestamp,
 ) -> Result<WebUiState, RequestError> {
-    if facts.active_version < FIRST_VERSION {
-        return Err(RequestError::failed_precondition(
-            "cannot enable the web UI before the upgrade is complete: upgrade ha-agent on every node (see `ha-cli status`), and use `ha-cli ui` until then",
-        ));
-    }
     let first = WebUiState {
         port: DEFAULT_PORT,
         ..WebUiState::default()

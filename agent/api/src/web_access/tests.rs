@@ -5,13 +5,11 @@ use super::{WebListeners, coverage_warning, describe};
 use crate::test_cluster::TestCluster;
 use crate::test_state::{add_member, configure};
 use ha_core::base::time::{Instant, Timestamp};
-use ha_core::base::version::RecordVersion;
 use ha_core::control::dns::Lookups;
 use ha_core::control::web_ui::expiry_warning;
 use ha_core::model::{ClusterConfig, Role};
 use ha_core::state::command::{Command, Rejection};
 use ha_core::state::trust::TrustCommand;
-use ha_core::state::web_ui::FIRST_VERSION;
 use ha_core::state::{ClusterState, Facts};
 use ha_node::environment::Boxed;
 use ha_proto::control as pb;
@@ -48,7 +46,6 @@ fn facts() -> Facts {
     add_member(&mut state, "one", Role::Server);
     configure(&mut state, config(SITE));
     let mut facts = (*state.facts).clone();
-    facts.active_version = FIRST_VERSION;
     let web = enabled(&facts, &request(|_| {}), &SEAL, NOW).unwrap();
     Arc::make_mut(&mut facts.trust).web_ui = Some(Arc::new(web));
     facts
@@ -93,13 +90,6 @@ fn bad_requests_name_their_cause() {
             .unwrap_err()
             .text
             .contains("--allow")
-    );
-    facts.active_version = RecordVersion(2);
-    assert!(
-        enabled(&facts, &nothing, &SEAL, NOW)
-            .unwrap_err()
-            .text
-            .contains("upgrade")
     );
 }
 

@@ -4,6 +4,7 @@
 //! service, a transient unit with the service's user and sandbox makes the attempt.
 
 use super::{CheckOutcome, PreflightContext, PreflightStage};
+use ha_core::base::text::listed;
 use ha_hook_files::file::try_write;
 use ha_os::service::{self, Status};
 use ha_os::users;
@@ -50,9 +51,11 @@ pub(super) fn files(context: &PreflightContext) -> CheckOutcome {
     }
     if !missing.is_empty() {
         let remedy = "install the application, or correct `path` in agent.toml";
-        return CheckOutcome::warning(format!("not found: {}", listed(&missing)), remedy);
+        let missing = listed(missing.iter().map(|path| path.display()), usize::MAX);
+        return CheckOutcome::warning(format!("not found: {missing}"), remedy);
     }
-    CheckOutcome::ok(format!("{who} can write {}", listed(&paths)))
+    let paths = listed(paths.iter().map(|path| path.display()), usize::MAX);
+    CheckOutcome::ok(format!("{who} can write {paths}"))
 }
 
 /// Runs in the transient unit. Reads the paths and prints the errors, both as JSON arrays.
@@ -110,9 +113,4 @@ fn output(mut command: Command, input: &[u8]) -> io::Result<String> {
         return Err(failed(format!("{} {errors}", done.status)));
     }
     Ok(String::from_utf8_lossy(&done.stdout).into_owned())
-}
-
-fn listed(paths: &[&Path]) -> String {
-    let paths: Vec<_> = paths.iter().map(|path| path.to_string_lossy()).collect();
-    paths.join(", ")
 }

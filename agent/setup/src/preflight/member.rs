@@ -11,7 +11,6 @@ use ha_trust::tls::{self, cause};
 use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::Duration;
-use tonic::Code;
 use tonic::transport::Channel;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
@@ -33,8 +32,6 @@ const MEMBER: &str = "member";
 /// Why a request to the member failed.
 #[derive(Debug, thiserror::Error)]
 enum RequestError {
-    #[error("its agent is too old to support this check")]
-    Unsupported,
     #[error("{0}")]
     OtherCluster(String),
     #[error("{0}")]
@@ -72,15 +69,6 @@ pub(super) async fn check(context: &PreflightContext<'_>) -> Vec<(&'static str, 
     };
     match wait_for_member(&mut client, patience).await {
         Ok(()) => {}
-        Err(why @ RequestError::Unsupported) => {
-            return vec![(
-                MEMBER,
-                CheckOutcome::warning(
-                    format!("{address}: {why}"),
-                    "run the same version on all nodes once the upgrade is done",
-                ),
-            )];
-        }
         Err(why) => {
             return vec![(
                 MEMBER,
@@ -156,7 +144,6 @@ async fn ask(
 ) -> Result<pb::ReachReply, RequestError> {
     match tokio::time::timeout(REQUEST_TIMEOUT, client.reach(pb::ReachRequest { listen })).await {
         Ok(Ok(reply)) => Ok(reply.into_inner()),
-        Ok(Err(status)) if status.code() == Code::Unimplemented => Err(RequestError::Unsupported),
         Ok(Err(status)) => Err(match cause(&status) {
             cause if tls::is_other_cluster(&status) => RequestError::OtherCluster(cause),
             cause => RequestError::Unreachable(cause),

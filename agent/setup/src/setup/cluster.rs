@@ -92,12 +92,8 @@ impl Client {
         check_nodes: bool,
     ) -> Result<WebUiStatusReply, ClusterError> {
         let request = WebUiStatusRequest { check_nodes };
-        match retry(async |_| self.0.web_ui_status(as_admin(request)).await).await {
-            Ok(reply) => Ok(reply.into_inner()),
-            // The leader runs an older release.
-            Err(status) if status.code() == Code::Unimplemented => Ok(WebUiStatusReply::default()),
-            Err(status) => Err(ClusterError::Request(status)),
-        }
+        let reply = retry(async |_| self.0.web_ui_status(as_admin(request)).await).await;
+        Ok(reply.map_err(ClusterError::Request)?.into_inner())
     }
 
     pub(super) async fn enable_web_ui(

@@ -82,7 +82,7 @@ pub(super) fn choose(
             match site.check_native() {
                 Ok(()) => vip = Some(VipMode::Native),
                 Err(why) if site.is_from_profile && site.joins_failover_only => return Err(ModeError::CannotJoinAsOwner { why: Box::new(why) }),
-                // Earlier releases let Windows nodes join the floating IP of Linux nodes.
+                // A Windows node may still join the floating IP of Linux nodes.
                 Err(why) => notes.push(format!("this node will not own the virtual IP, because local ports on Windows need vip = \"native\", and {why}")),
             }
         }

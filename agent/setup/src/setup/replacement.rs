@@ -81,14 +81,11 @@ pub(super) async fn recheck(
     let (Some(Err(_)), name) = (&request.preview, &request.name) else {
         return Ok(());
     };
-    match preview::ask(address, token, name, JOIN_TIMEOUT).await {
-        Ok(preview) if preview.predecessor.is_some() => {
-            Err(ReplaceError::Unplanned { name: name.clone() }.into())
-        }
-        Ok(preview) => Ok(request.mode.recheck(&Site::joined(&preview))?),
-        Err(PreviewError::Unsupported) => Ok(()),
-        Err(why) => Err(why.into()),
+    let preview = preview::ask(address, token, name, JOIN_TIMEOUT).await?;
+    if preview.predecessor.is_some() {
+        return Err(ReplaceError::Unplanned { name: name.clone() }.into());
     }
+    Ok(request.mode.recheck(&Site::joined(&preview))?)
 }
 
 /// The text of the step that replaces `old`.

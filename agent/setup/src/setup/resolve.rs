@@ -94,7 +94,7 @@ pub(super) async fn request(
     routing.write(&mut membership);
     let known = preview.as_ref().and_then(|preview| preview.as_ref().ok());
     let application = profile.or_else(|| ha_config_profiles::find(&known?.profile).ok());
-    // Earlier releases let a Linux node without labels own the floating IP of a custom file.
+    // A Linux node may, even without labels, own the floating IP of a custom file.
     let is_bare =
         options.labels.is_some() && labels.is_empty() && layout.platform != Platform::Linux;
     let server = Server {
