@@ -7,11 +7,7 @@ touch "$logs/failed-steps"
 # A script that is a step of another adds to the lists of that one.
 export HA_TEST_FAILURES=${HA_TEST_FAILURES:-$logs/failures}
 export HA_TEST_TIMES=${HA_TEST_TIMES:-$logs/test-times}
-# The result of a step in a lane shows at once, so that a run that is cut short says what was left.
-exec 4>&1
-lanes=()
-# Each lane is a process group.
-trap 'kill -- "${lanes[@]/#/-}" 2>/dev/null; rm -rf "$logs"' EXIT
+trap 'rm -rf "$logs"' EXIT
 
 # The seconds for which the hypervisor has withheld the processors since boot.
 stolen() { awk -v ticks="$(getconf CLK_TCK)" '$1 == "cpu" { print int($9 / ticks) }' /proc/stat; }
@@ -19,47 +15,19 @@ stolen_before=$(stolen)
 
 # Runs a command and records its result. A failure does not stop the later steps.
 step() {
-    local result=ok wall user system TIMEFORMAT='%0R %0U %0S' times=$logs/time.$BASHPID
-    local -x HA_TEST_FAILED_NAMES=$logs/names.$BASHPID
+    local result=ok wall user system TIMEFORMAT='%0R %0U %0S' times=$logs/time
+    local -x HA_TEST_FAILED_NAMES=$logs/names
     : >"$HA_TEST_FAILED_NAMES"
     printf '\n== %s (%s)\n' "$*" "$(date +%T)"
-    # The subshell keeps the processor time of a lane that ends meanwhile out of this step.
-    (time "$@" 2>&3 4>&-) 3>&2 2>"$times" || result=FAILED
+    (time "$@" 2>&3) 3>&2 2>"$times" || result=FAILED
     # The shell reports a fatal signal in the lines before the times.
     sed '$d' "$times"
     read -r wall user system < <(tail -n 1 "$times" | grep -xE '[0-9 ]+' || echo 0 0 0)
-    printf '%-6s %6d %6d  %s\n' "$result" "$wall" $((user + system)) "${mark:-}$*" |
-        tee -a "$logs/results" >&4
+    printf '%-6s %6d %6d  %s\n' "$result" "$wall" $((user + system)) "$*" | tee -a "$logs/results"
     [ $result = ok ] && return
     printf 'HA_TEST_ONLY=%q step %s\n' "$(paste -sd' ' "$HA_TEST_FAILED_NAMES")" "$(printf '%q ' "$@")" \
         >>"$logs/failed-steps"
     return 1
-}
-
-# Runs a function with steps in the background, on the processor time that the others leave idle.
-start_lane() {
-    set -m
-    (
-        mark='(idle) '
-        chrt --idle --pid 0 "$BASHPID"
-        "$1"
-        touch "$logs/$1.ended"
-    ) </dev/null >"$logs/$1.log" 2>&1 &
-    lanes+=($!)
-    set +m
-}
-
-# Waits for the lanes and prints their output.
-finish_lanes() {
-    local log
-    wait "${lanes[@]}"
-    lanes=()
-    for log in "$logs"/*.log; do
-        cat "$log"
-        [ ! -e "${log%.log}.ended" ] || continue
-        echo "FAILED: the lane $(basename "$log" .log) was cut short" >>"$logs/results"
-        basename "$log" .log >>"$logs/failed-steps"
-    done
 }
 
 # Prints the table, and fails if a step has failed.
@@ -82,13 +50,19 @@ check_scripts() {
         xargs -0 shellcheck --external-sources --check-sourced
 }
 
-# A separate directory keeps the lints from blocking the builds of the tests.
-lint() { CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-target}/lints "$@"; }
+# The checks that need no build.
+check_sources() {
+    step cargo fmt --all --check
+    step check_scripts
+    step cargo update --quiet --workspace --locked
+    step cargo update --quiet --workspace --locked --manifest-path tests/fuzz/Cargo.toml
+}
 
-# Runs the tests of one tier: tier run|full --end-to-end|--simulation
-tier() { tests/run "$2" --filterset "$(.ci/tier "$1")"; }
-
-build_for_wine() { packaging/windows/cargo build --quiet --profile=wine --bins --test=windows; }
+# Runs the end-to-end tests of one tier: tier run|full
+tier() {
+    local filterset
+    filterset=$(.ci/tier "$1") && tests/run --end-to-end --filterset "$filterset"
+}
 
 build_simulation() { cargo build --quiet --workspace --bin ha-simulations --examples; }
 
@@ -98,6 +72,10 @@ simulate() {
     echo "ha-simulations $*" >>"$HA_TEST_FAILURES"
     return 1
 }
+
+# The basic tests that bound real time, and so need a quiet machine.
+# shellcheck disable=SC2034
+IN_TIME='test(/_in_time$/)'
 
 # The tests that compare a generated file with its source. They rewrite it if HA_UPDATE_DOCS is 1.
 # The gate finds them only in the test programs that `tests/run --gate` builds.

@@ -14,7 +14,7 @@ permissions:
 jobs:
   check:
     runs-on: ubuntu-24.04
-    timeout-minutes: ${{ inputs.part && 360 || 180 }}
+    timeout-minutes: ${{ inputs.part && 360 || 120 }}
     # The tests need Debian's packages, and create network namespaces as root.
     container:
       image: rust:1.95-bookworm

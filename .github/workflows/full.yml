@@ -1,5 +1,8 @@
 name: Full
 on:
+  schedule:
+    # GitHub delays the runs that are scheduled for a full hour.
+    - cron: "17 1 * * *"
   workflow_dispatch:
   workflow_call:
 permissions:

@@ -10,7 +10,7 @@ pub use jobs::{Job, Jobs};
 
 use std::time::Duration;
 
-use crate::cluster::{Cluster, Config, Plan};
+use crate::cluster::{Cluster, Config, Plan, Timing};
 use crate::wait;
 
 pub const PORT: u16 = 5022;
@@ -19,14 +19,15 @@ pub const BOUND: Duration = Duration::from_secs(60);
 
 /// Three nodes, of which `servers` get the clients.
 pub fn plan(vip: &'static str, servers: &[u8]) -> Plan {
+    let mut config = Config::simple(PORT, servers);
+    if config.timing == Timing::Lan {
+        // A short stall of the machine must not cause a failover, which resets connections.
+        config.failover_timeout = Some("1600ms");
+    }
     Plan {
         vip,
         ports: vec![PORT],
-        config: Config {
-            // A short stall of the machine must not cause a failover, which resets connections.
-            failover_timeout: Some("1600ms"),
-            ..Config::simple(PORT, servers)
-        },
+        config,
         ..Plan::beside_others()
     }
 }
@@ -35,7 +36,7 @@ pub fn plan(vip: &'static str, servers: &[u8]) -> Plan {
 pub fn wait_for_fault_tolerance(cluster: &Cluster) -> u8 {
     wait::until("a fault tolerance of 1", BOUND, || {
         let owner = cluster.wait_for_agreed_owner(BOUND);
-        match cluster.status_at(owner)?.may_die_with_quorum() {
+        match cluster.status_at(owner)?.tolerated_failures_with_quorum() {
             Some(1) => Ok(owner),
             other => Err(format!("{other:?}")),
         }

@@ -74,6 +74,13 @@ impl Watched {
         );
     }
 
+    /// Asserts that a failover has taken no longer than the cluster's timing allows.
+    #[track_caller]
+    pub fn assert_failover_gap(&self, gap: &Gap) {
+        let downtime_max = self.cluster.plan.config.timing.downtime_max();
+        assert_gap(gap, downtime_max, &self.client.history());
+    }
+
     /// A node that neither owns the VIP nor serves the client.
     #[track_caller]
     pub fn bystander(&self, owner: u8) -> u8 {

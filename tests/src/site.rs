@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use crate::cluster::{agent_program, cli_program};
+use crate::cluster::{Timing, agent_program, cli_program};
 use crate::process::{Finished, Process, run};
 use crate::turn::{Taken, Turn};
 use crate::wait;
@@ -41,8 +41,10 @@ impl Site {
         let agent = format!(
             "name = \"node-1\"\ndata_dir = {data:?}\nlisten = \"{listen}\"\nvip = \"bind\"\nruntime_socket = {{ path = {socket:?}, level = \"admin\" }}\n"
         );
+        let timing = Timing::default().word();
         let cluster = format!(
-            "[[virtual_ip]]\nname = \"v\"\naddress = \"{}/8\"\n[[frontend]]\nname = \"f\"\nvirtual_ip = \"v\"\nlisteners = [{}]\nbackend = \"b\"\n\
+            "[cluster]\ntiming = \"{timing}\"\n\
+             [[virtual_ip]]\nname = \"v\"\naddress = \"{}/8\"\n[[frontend]]\nname = \"f\"\nvirtual_ip = \"v\"\nlisteners = [{}]\nbackend = \"b\"\n\
              [[backend]]\nname = \"b\"\n[[backend.server]]\nname = \"s\"\naddress = \"127.0.0.1\"\nport = {port}\n[[backend.server]]\nname = \"spare\"\naddress = \"127.0.0.1\"\nport = {port}\nbackup = true\n",
             front.ip(),
             front.port()

@@ -19,7 +19,7 @@ pub fn is_full() -> bool {
     std::env::var_os("HA_FULL").is_some()
 }
 
-/// Nodes with one server each, and the `lan` timing.
+/// Nodes with one server each.
 pub fn plan(nodes: u8, vip: &'static str) -> Plan {
     Plan {
         nodes,

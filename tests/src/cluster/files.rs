@@ -5,8 +5,8 @@ use std::fmt::Write as _;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
-use super::AGENT_PORT;
 use super::programs::{agent_program, cli_program};
+use super::{AGENT_PORT, Timing};
 use crate::netns::Storage;
 use crate::netns::{Family, Machine, ROUTED_VIP4, ROUTED_VIP6, VIP4};
 use crate::servers::PRINT_PORTS;
@@ -14,23 +14,6 @@ use crate::turn::Turn;
 
 /// The setting of a direct frontend.
 pub const DIRECT: &str = "forward = \"direct\"\n";
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Timing {
-    Lan,
-    Fast,
-    Wan,
-}
-
-impl Timing {
-    pub fn word(self) -> &'static str {
-        match self {
-            Timing::Lan => "lan",
-            Timing::Fast => "fast",
-            Timing::Wan => "wan",
-        }
-    }
-}
 
 #[derive(Clone, Debug)]
 pub struct Plan {
@@ -295,7 +278,7 @@ impl Config {
              persistence = { by = \"client-ip\", expire = \"30m\", group = \"mfp\" }\n\
              check = { tcp = 5022, inter = \"1s\", fall = 3, rise = 2 }\n";
         Config {
-            timing: Timing::Lan,
+            timing: Timing::default(),
             failover_timeout: None,
             voter_timeout: None,
             on_quorum_loss: None,
@@ -313,7 +296,7 @@ impl Config {
             "balance = \"roundrobin\"\ncheck = {{ tcp = {port}, inter = \"1s\", fall = 3, rise = 2 }}\n"
         );
         Config {
-            timing: Timing::Lan,
+            timing: Timing::default(),
             failover_timeout: None,
             voter_timeout: None,
             on_quorum_loss: None,

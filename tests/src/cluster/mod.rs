@@ -7,6 +7,7 @@ mod programs;
 mod recovery;
 mod service;
 pub mod status;
+mod timing;
 mod windows;
 
 use std::collections::BTreeMap;
@@ -15,11 +16,12 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-pub use files::{Agent, Backend, Config, DIRECT, Frontend, Plan, Server, Timing};
+pub use files::{Agent, Backend, Config, DIRECT, Frontend, Plan, Server};
 pub use mode::Mode;
 pub use operate::CUT_OFF;
 pub use programs::{agent_program, cached, cargo_build, cli_program, release_dir, script};
 pub use status::Status;
+pub use timing::Timing;
 
 use crate::netns::{Machine, Topology};
 use crate::process::Process;

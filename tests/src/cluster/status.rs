@@ -101,18 +101,18 @@ impl Status {
     }
 
     /// The fault tolerance. `None` unless the leader answered.
-    pub fn may_die(&self) -> Option<u32> {
+    pub fn tolerated_failures(&self) -> Option<u32> {
         self.fault_tolerance.as_ref().map(|e| e.deaths)
     }
 
     /// How many nodes may fail before the quorum is lost.
-    pub fn may_die_with_quorum(&self) -> Option<u32> {
+    pub fn tolerated_failures_with_quorum(&self) -> Option<u32> {
         let tolerance = self.fault_tolerance.as_ref()?;
         Some(tolerance.deaths - tolerance.without_quorum)
     }
 
     /// The nodes whose loss causes an outage.
-    pub fn must_not_die(&self) -> Vec<&str> {
+    pub fn critical_nodes(&self) -> Vec<&str> {
         let critical = self.fault_tolerance.iter().flat_map(|e| &e.critical);
         critical.map(String::as_str).collect()
     }

@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use super::{BOUND, STEADY};
-use crate::cluster::{AGENT_PORT, Cluster};
+use crate::cluster::{AGENT_PORT, Cluster, Timing};
 use crate::observer::Report;
 use crate::system::System;
 
-/// Longer than a survivor or keepalived waits.
+/// Longer than keepalived waits, and twice as long as a survivor does with `lan`.
 const LENGTH: Duration = Duration::from_secs(6);
+/// Twice as long as a survivor waits with `wan`.
+const WAN_LENGTH: Duration = Duration::from_secs(12);
 const AFTERMATH: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,6 +34,16 @@ impl Fault {
     /// Causes the fault on `node` and ends it, and prints what happened. The report has phase 0 for
     /// the fault and phase 1 for the time after it. Also returns the client's longest downtime.
     pub fn run(self, system: &mut dyn System, node: u8, label: &str) -> (Report, Duration) {
+        self.run_for(LENGTH, system, node, label)
+    }
+
+    fn run_for(
+        self,
+        length: Duration,
+        system: &mut dyn System,
+        node: u8,
+        label: &str,
+    ) -> (Report, Duration) {
         let vip = system.address().ip();
         let (client, observer) = (super::client(system, 1), system.observe());
         let (topology, port) = (system.topology(), system.topology().node(node).port());
@@ -49,7 +61,7 @@ impl Fault {
                 topology.drop_frames(&format!("oifname {port}"));
             }
         }
-        std::thread::sleep(LENGTH);
+        std::thread::sleep(length);
         observer.phase("the fault ends");
         system.topology().heal();
         system.topology().node(node).plug();
@@ -69,6 +81,10 @@ impl Fault {
 
 /// Asserts one owner and service during each fault of the VIP owner, and with `HA_FULL` of a standby.
 pub fn assert_one_owner(cluster: &mut Cluster, faults: &[Fault]) {
+    let length = match cluster.plan.config.timing {
+        Timing::Wan => WAN_LENGTH,
+        Timing::Lan | Timing::Fast => LENGTH,
+    };
     let mut slow = Vec::new();
     for role in ["owner"]
         .into_iter()
@@ -82,9 +98,9 @@ pub fn assert_one_owner(cluster: &mut Cluster, faults: &[Fault]) {
                 owner % cluster.plan.nodes + 1
             };
             let label = format!("{}, {}, {role}", cluster.plan.vip, cluster.plan.vip());
-            let (report, downtime) = fault.run(cluster, node, &label);
+            let (report, downtime) = fault.run_for(length, cluster, node, &label);
             report.assert_no_overlap(cluster.plan.vip());
-            slow.extend((downtime >= LENGTH).then_some((role, fault, downtime)));
+            slow.extend((downtime >= length).then_some((role, fault, downtime)));
         }
     }
     crate::assert_timing!(Downtime, slow.is_empty(), "{slow:?}");

@@ -29,7 +29,7 @@ type Went = [String; 3];
 fn journal(cluster: &Cluster, asked: &[&str]) -> Result<BTreeSet<Went>, String> {
     let (mut all, mut after) = (BTreeSet::new(), String::new());
     loop {
-        let words = ["journal", "--limit", "5000", "--after", &after];
+        let words = ["history", "--limit", "5000", "--after", &after];
         let page = cluster.cli_json(&[&words, asked].concat())?;
         if page["silent"].as_array().is_none_or(|s| !s.is_empty()) {
             return Err(format!("{}", page["silent"]));
@@ -111,7 +111,7 @@ fn sessions_are_counted_and_found_over_kills_moves_and_restarts() {
         wait::until("the next holder to know all", SOON, || as_before(&cluster));
         if lap == 0 {
             // Erase a client while the only node with its sessions is down.
-            let words = ["journal", "erase", &erased, "--yes"];
+            let words = ["history", "erase", &erased, "--yes"];
             wait::until("it to be erased", SOON, || cluster.cli(&words));
             expected.retain(|[client, ..]| *client != erased);
         }

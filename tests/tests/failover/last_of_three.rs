@@ -33,7 +33,7 @@ fn wait_for_the_only_voter(cluster: &Cluster, node: u8) {
     let name = format!("node-{node}");
     wait::until(&format!("{name} to vote alone"), GIVEN_UP, || {
         let status = cluster.status_at(node)?;
-        if status.must_not_die() == [name.as_str()] {
+        if status.critical_nodes() == [name.as_str()] {
             Ok(())
         } else {
             Err(format!("{:?} {:?}", status.fault_tolerance, status.nodes))
@@ -64,7 +64,10 @@ fn one_after_the_other(plan: Plan) {
     let owner = run.owner();
     assert_eq!(owner, 1, "it founded the cluster");
     let began = Instant::now();
-    assert_eq!(run.cluster.status().expect("a status").may_die(), Some(1));
+    assert_eq!(
+        run.cluster.status().expect("a status").tolerated_failures(),
+        Some(1)
+    );
     run.cluster.kill_machine(3);
     wait_for_the_only_voter(&run.cluster, 1);
     run.cluster.kill_machine(2);
@@ -89,7 +92,7 @@ fn one_after_the_other(plan: Plan) {
     run.cluster.restore(3);
     wait::until("three voters again", VOTES_AGAIN, || {
         let status = run.cluster.status_at(1)?;
-        if status.may_die() == Some(1) {
+        if status.tolerated_failures() == Some(1) {
             Ok(())
         } else {
             Err(format!("{:?} {:?}", status.fault_tolerance, status.nodes))

@@ -20,17 +20,15 @@ in_both_families!(
     lifetimes_alone_prevent_split_brain,
 );
 
-/// `docs/dev/design.md#failover-bounds`: another node answers within a second.
-const DOWNTIME_MAX: Duration = Duration::from_secs(1);
 /// The time from the last refresh until the `valid_lft` fence removes the VIP.
 const LIFETIME: Duration = Duration::from_millis(1100);
 
 fn a_killed_owner_is_replaced_within_a_second(family: Family) {
-    let mut run = Watched::start(Plan::default().in_family(family));
+    let mut run = Watched::start(Plan::timed(Timing::Lan).in_family(family));
     let old = run.owner();
     let at = run.cluster.kill_process(old);
     let (new, gap) = run.taken_over(old, at);
-    assert_gap(&gap, DOWNTIME_MAX, &run.client.history());
+    run.assert_failover_gap(&gap);
     assert_ne!(new, old);
     gone_from(&run, old, at);
 
@@ -47,7 +45,7 @@ fn a_suspended_owner_loses_the_vip_and_resumes_silently(family: Family) {
     let old = run.owner();
     let at = run.cluster.freeze(old);
     let (new, gap) = run.taken_over(old, at);
-    assert_gap(&gap, DOWNTIME_MAX, &run.client.history());
+    run.assert_failover_gap(&gap);
     gone_from(&run, old, at);
 
     // No new phase: the resumed node must stay silent.
@@ -69,7 +67,7 @@ fn an_unplugged_owner_is_replaced_and_reconnects_silently(family: Family) {
     let old = run.owner();
     let at = run.cluster.machine(old).unplug();
     let (new, gap) = run.taken_over(old, at);
-    assert_gap(&gap, DOWNTIME_MAX, &run.client.history());
+    run.assert_failover_gap(&gap);
 
     run.cluster.machine(old).plug();
     run.cluster.wait_for_all_serving();
@@ -85,7 +83,7 @@ fn an_owner_that_loses_power_is_replaced_and_returns() {
     let old = run.owner();
     let at = run.cluster.kill_machine(old);
     let (new, gap) = run.taken_over(old, at);
-    assert_gap(&gap, DOWNTIME_MAX, &run.client.history());
+    run.assert_failover_gap(&gap);
     run.cluster.restore(old);
     run.assert_still_owner(new);
     run.finish().assert_changes_of_hand(1);
@@ -95,14 +93,16 @@ fn an_owner_that_loses_power_is_replaced_and_returns() {
 #[ignore = "end-to-end test: use tests/run"]
 fn repeated_power_losses_each_fail_over_within_a_second() {
     require_root!();
-    kills(Plan::beside_others(), DOWNTIME_MAX, 5);
+    let mut plan = Plan::beside_others();
+    plan.config.timing = Timing::Lan;
+    kills(plan, 5);
 }
 
 #[test]
 #[ignore = "end-to-end test: use tests/run"]
 fn fast_timing_is_back_within_half_a_second() {
     require_root!();
-    kills(Plan::timed(Timing::Fast), Duration::from_millis(500), 5);
+    kills(Plan::timed(Timing::Fast), 5);
 }
 
 #[test]
@@ -136,8 +136,9 @@ fn two_servers_and_a_witness_survive_the_loss_of_the_owner() {
     let at = run.cluster.kill_machine(old);
     let (new, gap) = run.taken_over(old, at);
     assert_ne!(new, 3, "a witness never holds the address");
-    // A witness may win the election first and hand over: two seconds, not one.
-    assert_gap(&gap, 2 * DOWNTIME_MAX, &run.client.history());
+    // A witness may win the election first and hand over, which can take as long again.
+    let downtime_max = 2 * run.cluster.plan.config.timing.downtime_max();
+    assert_gap(&gap, downtime_max, &run.client.history());
     run.finish().assert_changes_of_hand(1);
 }
 
@@ -184,7 +185,7 @@ fn unacknowledged_session(run: &Watched) -> TcpStream {
     stream
 }
 
-fn kills(plan: Plan, downtime_max: Duration, times: usize) {
+fn kills(plan: Plan, times: usize) {
     let mut run = Watched::start(plan);
     for number in 1..=times {
         let old = run.owner();
@@ -195,7 +196,7 @@ fn kills(plan: Plan, downtime_max: Duration, times: usize) {
             "kill {number}: node-{old} -> node-{new}, gap {:?}, {} failed",
             gap.gap, gap.failed
         );
-        assert_gap(&gap, downtime_max, &run.client.history());
+        run.assert_failover_gap(&gap);
         run.cluster.restore(old);
         run.served_again();
     }

@@ -6,7 +6,7 @@ use ha_tests::cluster::Plan;
 use ha_tests::in_both_families;
 use ha_tests::netns::Family;
 use ha_tests::require_root;
-use ha_tests::scenario::{SOON, Watched, assert_gap};
+use ha_tests::scenario::{SOON, Watched};
 use ha_tests::system::System;
 use ha_tests::wait;
 
@@ -17,15 +17,13 @@ in_both_families!(
     the_vip_is_served_only_with_quorum,
 );
 
-const DOWNTIME_MAX: Duration = Duration::from_secs(1);
-
 fn an_owner_that_only_clients_reach_loses_the_vip(family: Family) {
     let run = Watched::start(Plan::default().in_family(family));
     let old = run.owner();
     let at = Instant::now();
     run.cluster.topology().cut_from_peers(old);
     let (new, gap) = run.taken_over(old, at);
-    assert_gap(&gap, DOWNTIME_MAX, &run.client.history());
+    run.assert_failover_gap(&gap);
 
     run.cluster.topology().heal();
     run.cluster.wait_for_all_serving();
@@ -50,7 +48,7 @@ fn an_isolated_owner_is_replaced() {
     let at = Instant::now();
     topology.cut(&[topology.node(old)], &rest);
     let (_, gap) = run.taken_over(old, at);
-    assert_gap(&gap, DOWNTIME_MAX, &run.client.history());
+    run.assert_failover_gap(&gap);
     run.cluster.topology().heal();
     run.cluster.wait_for_all_serving();
     run.finish().assert_changes_of_hand(1);
@@ -85,7 +83,8 @@ fn a_cut_between_two_of_three_leaves_the_address_served() {
         // The owner keeps the VIP through the third node, or it moves once. Both meet the limit.
         wait::stable_for("service every second", Duration::from_secs(5), || {
             let gap = run.client.history().gap_between(at, Instant::now());
-            let allowed = DOWNTIME_MAX + run.client.history().own_pause;
+            let downtime_max = run.cluster.plan.config.timing.downtime_max();
+            let allowed = downtime_max + run.client.history().own_pause;
             if gap.gap == Duration::MAX || gap.gap <= allowed {
                 Ok(())
             } else {
@@ -182,7 +181,7 @@ fn one_way(family: Family, lost: Lost) {
         "{lost:?}: node-{new} took over from node-{old}, gap {:?}",
         gap.gap
     );
-    assert_gap(&gap, DOWNTIME_MAX, &run.client.history());
+    run.assert_failover_gap(&gap);
     run.cluster.topology().heal();
     run.cluster.wait_for_all_serving();
     run.assert_still_owner(new);

@@ -11,7 +11,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use ha_tests::booted::{Booted, Switch};
-use ha_tests::cluster::{agent_program, cli_program};
+use ha_tests::cluster::{Timing, agent_program, cli_program};
 use ha_tests::process::{Finished, must};
 use ha_tests::{guard, require_root, wait};
 use serde_json::Value;
@@ -75,7 +75,7 @@ impl Node {
         serde_json::from_str(&self.must(&format!("{command} --output json"))).expect("JSON")
     }
 
-    /// For a poll. A script's setup keeps `lan`, so a stall of the machine can begin an election.
+    /// For a poll, because the command fails during an election.
     fn status(&self) -> Result<Value, String> {
         let text = self.shell("ha-cli status --output json").ok()?;
         Ok(serde_json::from_str(&text).expect("JSON"))
@@ -239,7 +239,7 @@ fn setup_opens_the_needed_ports_in_ufw_and_firewalld() {
     }
     second.must("ha-agent uninstall");
     assert_eq!([listed(""), listed("--permanent")], ["\n"; 2]);
-    // 0.3.0 kept no record.
+    // A node that 0.3.0 has set up has no record.
     first.must("rm /etc/ha-agent/setup-changes.json && ha-agent uninstall");
     let left = first.must("ufw show added");
     assert!(!left.contains("9100") && left.contains("631"), "{left}");
@@ -325,7 +325,11 @@ fn three_servers_are_set_up_with_one_command_each() {
 /// Returns the command.
 fn creates_the_cluster(first: &Node) -> String {
     first.refuses(&from_guide(1), "--set install_dir=");
-    let create = format!("{} {ANSWERS} --set guid=guid-1", from_guide(1));
+    let timing = Timing::default().word();
+    let create = format!(
+        "{} {ANSWERS} --set guid=guid-1 --timing {timing}",
+        from_guide(1)
+    );
     first.refuses(&create, "add --yes");
     let before = first.must(STATE);
     let plan = first.json(&format!("{create} --dry-run"));

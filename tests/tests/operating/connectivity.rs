@@ -24,7 +24,7 @@ fn json(cluster: &Cluster, words: &[&str]) -> serde_json::Value {
 
 /// The state of the paths to node-3, and the digest of each node's copy.
 fn seen(cluster: &Cluster) -> (Vec<String>, Vec<String>) {
-    let meshes = json(cluster, &["mesh"]);
+    let meshes = json(cluster, &["connectivity"]);
     let ways = meshes[0]["ways"].as_array().cloned().unwrap_or_default();
     let to_third = ways.iter().filter(|way| way["to"] == "node-3");
     let state = |way: &serde_json::Value| match way["broken"][0].as_str() {
@@ -32,7 +32,7 @@ fn seen(cluster: &Cluster) -> (Vec<String>, Vec<String>) {
         None if way["heard"] == true => "well".to_owned(),
         None => "not heard".to_owned(),
     };
-    let checks = json(cluster, &["same"]);
+    let checks = json(cluster, &["consistency"]);
     let copies = checks[0]["copies"].as_array().cloned().unwrap_or_default();
     let digest = |copy: &serde_json::Value| copy["digest"].as_str().unwrap_or_default().to_owned();
     (
@@ -91,7 +91,7 @@ fn blocked_paths_and_differing_copies_are_reported() {
     cluster.kill_server(3);
     std::fs::write(queues(&cluster, 3), "[floor-1]\ncolour=no\n").expect("a file");
     wait_for(&cluster, "broken", false);
-    let copies = json(&cluster, &["same", "diff", "queues"]);
+    let copies = json(&cluster, &["consistency", "diff", "queues"]);
     let content = |i: usize| copies[i]["content"].as_str().unwrap_or_default().to_owned();
     let wanted = ["yes", "yes", "no"].map(|c| format!("[floor-1]\ncolour={c}\n"));
     assert_eq!([0, 1, 2].map(content), wanted);

@@ -89,7 +89,7 @@ fn both_survivors_name_the_only_voter_although_one_has_an_old_membership() {
         let metrics = get("/metrics");
         for line in [
             "ha_agent_health_state 2",
-            "ha_agent_holder{vip=\"print\",node=\"node-1\"} 0",
+            "ha_agent_vip_owner{vip=\"print\",node=\"node-1\"} 0",
             "ha_agent_node_reachable{node=\"node-1\"} 0",
         ] {
             assert!(metrics.lines().any(|l| l == line), "{line}: {metrics}");
@@ -159,8 +159,6 @@ fn a_frontend_without_a_server_is_not_open() {
     let mut cluster = Cluster::start(Plan::beside_others());
     let node = cluster.wait_for_agreed_owner(SOON);
     let check = |cluster: &Cluster| cluster.cli_at(node, &["status", "--check"], SOON);
-    let output = check(&cluster);
-    assert_eq!(output.code, Some(0), "{}", output.text());
     let seen = |cluster: &Cluster, code: i32, words: &str| {
         wait::until(words, SOON, || {
             let output = check(cluster);
@@ -171,6 +169,7 @@ fn a_frontend_without_a_server_is_not_open() {
             }
         });
     };
+    seen(&cluster, 0, "OK");
     cluster.kill_server(1);
     seen(&cluster, 1, "server-1 is DOWN");
     cluster.kill_server(2);

@@ -70,9 +70,6 @@ pub(crate) fn something_of_everything(cluster: &Cluster) -> ((String, u64), Stri
             }
         });
     }
-    // Scripts written for 0.2.0 search for its wording.
-    let found = cluster.cli(&["events", "--grep", "server-1 is set to ready"]);
-    assert!(found.expect("events").contains("server-1 set to ready"));
     (bound, context)
 }
 

@@ -7,6 +7,7 @@ use ha_tests::process::tail;
 use ha_tests::require_root;
 use ha_tests::scenario::{SOON, Watched, assert_gap};
 use ha_tests::system::System;
+use ha_tests::wait;
 
 const UNNOTICED: Duration = Duration::from_millis(100);
 
@@ -108,6 +109,12 @@ fn a_node_with_an_empty_disk_comes_back_under_its_name() {
     let owner = cluster.wait_for_agreed_owner(SOON);
     let node = cluster.other_than(owner);
     cluster.kill_machine(node);
+    // The name of a node that still counts as running cannot be taken over.
+    wait::until("the node to be missed", SOON, || {
+        let status = cluster.status_at(owner)?;
+        let is_missed = !status.votes(&format!("node-{node}"));
+        is_missed.then_some(()).ok_or(format!("{:?}", status.nodes))
+    });
     std::fs::remove_dir_all(cluster.data(node)).expect("its disk is emptied");
     cluster.machine(node).power_on();
     cluster.start_server(node);

@@ -63,7 +63,7 @@ fn losing_the_sole_voter_of_two_needs_manual_recovery() {
             false => Err(text),
         }
     });
-    assert_eq!(output.must_not_die(), [format!("node-{votes}")]);
+    assert_eq!(output.critical_nodes(), [format!("node-{votes}")]);
     cluster.kill_machine(other);
     wait::throughout(
         "its clients to be served",

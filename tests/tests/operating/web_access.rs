@@ -273,7 +273,7 @@ fn settings_apply_through_a_join_a_failover_and_quorum_loss() {
     browser.click("#proceed-link");
     browser.wait_for("main", "Sign in");
     wait::until("three voters", SOON, || {
-        (cluster.status()?.may_die() == Some(1))
+        (cluster.status()?.tolerated_failures() == Some(1))
             .then_some(())
             .ok_or_else(String::new)
     });

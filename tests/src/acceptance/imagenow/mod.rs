@@ -119,7 +119,7 @@ pub(super) fn run(looks: &mut Looks) {
         || {
             site.agents.truncate(1);
             within(Duration::from_secs(40), || {
-                let reported = site.cluster.cli(&["mesh"])?;
+                let reported = site.cluster.cli(&["connectivity"])?;
                 let is_seen = reported.contains("7200: ");
                 if is_seen { Ok(()) } else { Err(reported) }
             })?;
@@ -131,7 +131,7 @@ pub(super) fn run(looks: &mut Looks) {
                     Err("no warning".to_owned())
                 }
             });
-            warned.map(|_| "`mesh` shows the way, `status` warns".to_owned())
+            warned.map(|_| "`connectivity` shows the path, `status` warns".to_owned())
         },
     );
     let list = site

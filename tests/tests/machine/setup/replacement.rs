@@ -101,7 +101,7 @@ fn uninstalling_restores_the_applications_files() {
     node.must("ha-agent install && systemctl enable ha-agent");
     assert_eq!(node.must(APPLICATION), granted);
 
-    // 0.3.0 kept no record. This is the command of the packages.
+    // A node that 0.3.0 has set up has no record. This is the command of the packages.
     let text =
         node.must("rm /etc/ha-agent/setup-changes.json && ha-agent uninstall --settings-only");
     assert!(

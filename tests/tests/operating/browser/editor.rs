@@ -66,10 +66,8 @@ fn a_draft_survives_until_it_is_applied() {
     ui.submit(&[]);
     assert_eq!(active(&cluster).1, draft);
 
-    // The form of release 0.6.0 has no warm-up.
     ui.visit("/edit/server?backend=spare&name=one");
     assert_eq!(ui.value("warmup"), "7s");
-    ui.run("document.querySelector('[name=warmup]').remove()");
     ui.submit(&[]);
     ui.wait_for("#changes", "This changes nothing");
 

@@ -200,7 +200,7 @@ fn the_pages_follow_the_cluster_into_an_outage() {
     ui.follow("#machines .owner a[href^='/events']");
     ui.click(".course summary");
     ui.inspect("failovers");
-    ui.visit("/nodes#mesh");
+    ui.visit("/#mesh");
     assert!(ui.has("#mesh[open]"));
     ui.visit("/nodes/node-1");
     ui.click("#technical summary");

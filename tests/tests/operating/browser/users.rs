@@ -1,6 +1,6 @@
 //! Signing in, and the Users and account pages.
 
-use ha_tests::cluster::{Cluster, Plan};
+use ha_tests::cluster::{CUT_OFF, Cluster, Plan};
 use ha_tests::require_root;
 use ha_tests::scenario::SOON;
 use ha_tests::system::System;
@@ -98,6 +98,11 @@ fn users_sign_in_and_are_managed_through_a_failover_and_an_outage() {
     for node in (1..=3).filter(|node| *node != last) {
         cluster.kill_process(node);
     }
+    wait::until("the loss of quorum", SOON, || {
+        let status = cluster.cli_at(last, &["status"], SOON);
+        let is_lost = status.code == Some(CUT_OFF);
+        is_lost.then_some(()).ok_or(status.stderr)
+    });
     ui.base = format!("https://{}:8404", cluster.topology().node(last).ip4());
     ui.visit("/");
     ui.submit(&[("name", "viewer"), ("password", HOSTILE)]);
