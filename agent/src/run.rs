@@ -20,6 +20,7 @@ mod journal;
 mod local_connections;
 mod local_stream;
 pub mod membership_check;
+mod older_peers;
 mod owner_probe;
 mod probe_client;
 mod routed_arp;
@@ -85,6 +86,7 @@ pub async fn run(
         () = local_address::wait_as_service("listen", config.listen) => {}
         () = stop.cancelled() => return Ok(()),
     }
+    older_peers::check(&config.data_dir, identity.node_id).await?;
     startup_checks::check_machine(&config).await;
     let limit = match ha_os::WINDOWS {
         true => "the free memory",

@@ -1,7 +1,6 @@
 //! Applies, compares and rolls back configurations, and lists their history.
 
 pub(crate) mod notes;
-mod record_version;
 pub(crate) mod timing;
 
 use crate::config::notes::{LiveState, apply_notes};
@@ -14,8 +13,7 @@ use crate::web_access::settings::port_problem;
 use crate::work_queue::{QueuePermit, WorkQueue};
 use ha_config::{
     NodeNames, PROBLEMS_MAX, Problem, address_warnings, check_new_addresses, cluster_warnings,
-    leaving_serve_problems, new_syntax_problems, node_address_problems, parse_cluster,
-    virtual_ip_problem,
+    leaving_serve_problems, node_address_problems, parse_cluster, virtual_ip_problem,
 };
 use ha_core::base::id::NodeId;
 use ha_core::base::version::RecordVersion;
@@ -26,7 +24,7 @@ use ha_core::state::command::{Command, Outcome, Rejection};
 use ha_core::state::events::EventKind;
 use ha_core::state::timing::Retiming;
 use ha_core::state::{ConfigVersion, Facts};
-use ha_node::stored_defaults;
+use ha_node::old_defaults;
 use ha_proto::control as pb;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -121,10 +119,13 @@ impl ConfigService {
                 warnings: valid.warnings,
             });
         }
-        let (config, text) = match valid.retiming {
-            // A change of the timing always creates a version, and only its text has the timing.
-            Some(_) => (valid.config, text),
-            None => stored_defaults::proposal(&facts, valid.config, text),
+        let config = valid.config;
+        // A new text creates a version, which a file that changes no setting must not do.
+        let text = match facts.history.back() {
+            Some(active) if valid.retiming.is_none() && *active.config == config => {
+                active.text.clone()
+            }
+            _ => text,
         };
         let expect = (r.expect_version > 0).then_some(r.expect_version);
         let command = match valid.retiming {
@@ -330,15 +331,11 @@ fn validate(
     timing: &ClusterTiming,
     now: &LiveState,
 ) -> Result<ValidatedConfig, Vec<Problem>> {
-    let mut parsed = parse_cluster(file, text).map_err(|problems| problems.0)?;
-    stored_defaults::adapt(&mut parsed.config, text, facts.active_version);
+    let parsed = parse_cluster(file, text).map_err(|problems| problems.0)?;
     let (retiming, mut problems) = match timing.change((file, text), facts, &parsed) {
         Ok(change) => (change, Vec::new()),
         Err(problem) => (None, vec![problem]),
     };
-    let active = facts.active_version;
-    problems.extend(record_version::problem(file, text, &parsed.config, active));
-    problems.extend(new_syntax_problems(file, text, active));
     // The preview of a rollback must accept what the rollback accepts.
     if !timing.is_kept {
         let addresses = check_new_addresses(file, text, Some(&**facts.written()), &parsed.config);
@@ -361,7 +358,7 @@ fn validate(
         .concat(),
         changes: [
             timing::changes(retiming),
-            displayed_changes(&stored_defaults::current(facts), &parsed.config),
+            displayed_changes(facts.written(), &parsed.config),
         ]
         .concat(),
         notes: apply_notes(facts, &parsed, now)
@@ -400,13 +397,12 @@ pub(crate) fn compared(
 ) -> Option<(Arc<ClusterConfig>, Arc<ClusterConfig>)> {
     let at = facts.history.iter().position(|h| h.version == version)?;
     let active = active_when_applied(facts, version);
-    let effective = |h: &ConfigVersion| stored_defaults::effective(&h.config, &h.text, active);
-    let new = effective(&facts.history[at]);
+    let new = old_defaults::at_version(&facts.history[at], active);
     if version == 1 {
         return Some((Arc::default(), new));
     }
     let old = facts.history.get(at.checked_sub(1)?)?;
-    (old.version + 1 == version).then(|| (effective(old), new))
+    (old.version + 1 == version).then(|| (old_defaults::at_version(old, active), new))
 }
 
 /// The record version that was active when a configuration was applied. Every node must describe

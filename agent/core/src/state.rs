@@ -110,8 +110,7 @@ pub struct Facts {
     /// The latest change of the timing in this generation.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub timing_change: Option<TimingChange>,
-    /// The record version in use, which every member supports. 0 until the cluster is created, and
-    /// never lowered.
+    /// The record version in use. 0 until the cluster is created, and never lowered.
     pub active_version: RecordVersion,
     /// All members, including learners.
     pub members: Arc<BTreeMap<NodeId, Member>>,
@@ -169,7 +168,7 @@ pub struct Facts {
     pub erasures: Arc<Erasures>,
     /// The forwarding table of direct frontends.
     pub direct: Arc<DirectTable>,
-    /// The changes of conditions that have left `events` and still matter. Empty before version 3.
+    /// The changes of conditions that have left `events` and still matter.
     #[serde(skip)]
     pub expired_changes: Arc<Vec<Arc<EventRecord>>>,
     #[serde(skip)]
@@ -320,6 +319,7 @@ impl ClusterState {
             Command::Hook { hook, order } => next.hook(hook, order, at, by),
             Command::Incident(order) => next.incident(order, at, by),
             Command::Activate(version) => next.activate(*version, at, by),
+            Command::Rebase(version) => next.raise_version(*version, at, by),
             Command::Owner {
                 node,
                 epoch,

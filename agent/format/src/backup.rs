@@ -43,7 +43,7 @@ impl Backup {
     /// # Errors
     /// As for [`crate::encode`]; not expected in practice.
     pub fn to_bytes(&self) -> Result<Vec<u8>, RecordError> {
-        encode(self.facts.active_version.max(RecordVersion(1)), self)
+        encode(self.facts.active_version.max(RecordVersion::FIRST), self)
     }
 
     /// Decodes a backup of any supported version.

@@ -81,7 +81,7 @@ structs! {
         erased: u64,
         [2] vip_probe: VipObservation,
         [2] direct: DirectReport,
-        [3] obstacle: ObstacleKind = ObstacleKind::of_older_text(&why_not),
+        [3] obstacle: ObstacleKind = ObstacleKind::Other,
         [3] disk: String = String::new(),
         [3] cannot_write: bool = false,
         [3] timers: Option<TimersReport> = None,
@@ -122,56 +122,8 @@ enums! {
     Polling { 0 => Off, 1 => Awaited, 2 => Seen(target: PollTarget), 3 => Missing { as_owner: bool, refused: Option<IpAddr> } }
     PollTarget { 0 => Node, 1 => VirtualIp }
     Warmth { 0 => Restarted, 1 => Warm }
-    SegmentFault { 0 => NoHost, 1 => NoBeacon, 2 => ForeignAnswer, 3 => Contested }
+    SegmentFault { 0 => NoHost, 1 => NoBeacon, 2 => ForeignAnswer }
     VipCheckState { 0 => Failing, 1 => Impaired, 2 => Pending, 3 => Barred }
     ProbeFault { 0 => Refused, 1 => NoAnswer, 2 => NoRoute, 3 => Silent, 4 => LargePackets, 5 => Foreign, 6 => NoReturnRoute, [3] 7 => NeverOpen }
     LeaseRefusal { 0 => LaterTerm(term: u64), 1 => GrantedTo(to: NodeId), 2 => Released, 3 => JustStarted, 4 => UnknownTerm(known: u64) }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::{decode_message, encode_message};
-    use ha_core::base::version::{CURRENT, RecordVersion};
-
-    #[test]
-    fn an_older_report_has_its_obstacle_in_the_text() {
-        use {ObstacleKind::*, VipCheckState::*};
-        for (why_not, obstacle) in [
-            ("it has vip = \"none\"", NeverOwnsVip),
-            ("the check of virtual IP db (icmp) fails", Check(Failing)),
-            (
-                "it has two faults: the check of virtual IP db",
-                Check(Impaired),
-            ),
-            (
-                "the first check of virtual IP db is still running",
-                Check(Pending),
-            ),
-            (
-                "the required check of virtual IP db (icmp) fails",
-                Check(Barred),
-            ),
-            ("its proxy has failed", Other),
-        ] {
-            let received = |version, why_not: &str| {
-                let report = Arc::new(NodeReport {
-                    why_not: why_not.to_owned(),
-                    obstacle,
-                    ..NodeReport::default()
-                });
-                let answer = LeaseAnswer {
-                    result: Ok(()),
-                    report,
-                };
-                let bytes = encode_message(RecordVersion(version), CURRENT, &answer).unwrap();
-                decode_message::<LeaseAnswer>(CURRENT, &bytes)
-                    .unwrap()
-                    .report
-                    .obstacle
-            };
-            assert_eq!([received(1, why_not), received(2, why_not)], [obstacle; 2]);
-            assert_eq!(received(3, "any other wording"), obstacle);
-        }
-    }
 }

@@ -96,6 +96,9 @@ pub enum RecordError {
         found: RecordVersion,
         record_versions: VersionRange,
     },
+    /// The sender of a message runs a release that this node cannot work with.
+    #[error("the peer supports only {0}: upgrade ha-agent on that node")]
+    OlderPeer(VersionRange),
     /// The bytes are corrupt, or are not a record.
     #[error("malformed record: {0}")]
     Malformed(&'static str),

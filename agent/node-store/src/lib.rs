@@ -30,6 +30,7 @@ mod writer;
 pub use error::OpenError;
 pub use lock::is_in_use;
 pub use monitor::StoreMonitor;
+pub use trial::copy_store;
 
 use durable_mark::{DurableMark, DurablePoint};
 use error::open_error_from_sled;
@@ -38,6 +39,7 @@ use ha_core::base::sync::lock;
 use ha_core::base::version::RecordVersion;
 use ha_format::ENTRY_MAX;
 use ha_node::log_store::{Batch, FlushCallback, LogStore, Meta, StoredSnapshot};
+use ha_node::recovery::StoredState;
 use ha_os::fs::{open_to_sync, remove_file, rename, sync_directory};
 use reclaim::Reclaimer;
 use snapshot::{read_snapshot, write_snapshot};
@@ -121,6 +123,13 @@ impl SledStore {
                 "log/ is not the Raft log {id} that identity.json refers to"
             )),
         }
+    }
+
+    /// Reads the state in `dir` from a copy, because opening a store writes to it.
+    pub fn read_copy(dir: &Path) -> io::Result<StoredState> {
+        let copy = TrialCopy::of_store(dir)?;
+        let store = Self::open(&copy.0).map_err(io::Error::other)?;
+        StoredState::read(&store)
     }
 
     fn id(&self) -> io::Result<Option<NodeId>> {

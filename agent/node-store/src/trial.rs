@@ -16,6 +16,22 @@ pub(super) struct TrialCopy(pub(super) PathBuf);
 
 impl TrialCopy {
     pub(super) fn of(dir: &Path, sled_dir: &Path) -> io::Result<TrialCopy> {
+        let copy = TrialCopy::with_room_for(dir, sled_dir)?;
+        copy_tree(sled_dir, &copy.0)?;
+        // Another program may have taken space. sled may never close a log after a failed write.
+        require_room(dir, 0)?;
+        Ok(copy)
+    }
+
+    /// A copy of the whole store in `dir`.
+    pub(super) fn of_store(dir: &Path) -> io::Result<TrialCopy> {
+        let copy = TrialCopy::with_room_for(dir, &dir.join("log"))?;
+        copy_store(dir, &copy.0)?;
+        require_room(dir, 0)?;
+        Ok(copy)
+    }
+
+    fn with_room_for(dir: &Path, sled_dir: &Path) -> io::Result<TrialCopy> {
         for entry in fs::read_dir(dir)? {
             let entry = entry?;
             let age = || entry.metadata().ok()?.modified().ok()?.elapsed().ok();
@@ -28,11 +44,9 @@ impl TrialCopy {
         // A copy that is too large fills the disk for other programs too, and deleting it may not
         // free the space before `reserve::make_room` runs.
         require_room(dir, tree_size(sled_dir)?)?;
-        let copy = TrialCopy(dir.join(format!("{PREFIX}{}", std::process::id())));
-        copy_tree(sled_dir, &copy.0)?;
-        // Another program may have taken space. sled may never close a log after a failed write.
-        require_room(dir, 0)?;
-        Ok(copy)
+        Ok(TrialCopy(
+            dir.join(format!("{PREFIX}{}", std::process::id())),
+        ))
     }
 }
 
@@ -61,6 +75,20 @@ fn tree_size(dir: &Path) -> io::Result<u64> {
         }
     }
     Ok(bytes)
+}
+
+/// Copies those files of a store that exist in `dir` into the new directory `to`.
+pub fn copy_store(dir: &Path, to: &Path) -> io::Result<()> {
+    fs::create_dir(to)?;
+    if dir.join("log").exists() {
+        copy_tree(&dir.join("log"), &to.join("log"))?;
+    }
+    for file in ["mark", "snapshot"] {
+        if dir.join(file).exists() {
+            fs::copy(dir.join(file), to.join(file))?;
+        }
+    }
+    Ok(())
 }
 
 fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {

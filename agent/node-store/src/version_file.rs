@@ -18,10 +18,6 @@ struct DataVersion {
     /// The cluster's active record version, if there is one yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     active: Option<u32>,
-    /// The record format of 0.1. A migrated directory keeps it, which makes 0.2.0 refuse to start
-    /// there: that release cannot apply imported log entries.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    format: Option<u32>,
 }
 
 /// Why this agent must not use a data directory.
@@ -42,10 +38,10 @@ pub enum VersionError {
     },
 }
 
-/// Checks that this agent supports the directory's record version.
+/// Checks that the directory's record version is not too new for this agent.
 ///
 /// # Errors
-/// Fails, with a remedy, if it does not or if the file is unreadable.
+/// Fails, with a remedy, if it is or if the file is unreadable.
 pub fn check(data_dir: &Path) -> Result<(), VersionError> {
     check_for(data_dir, CURRENT)
 }
@@ -55,7 +51,7 @@ fn check_for(data_dir: &Path, supported: VersionRange) -> Result<(), VersionErro
         return Ok(());
     };
     match last.active.map(RecordVersion) {
-        Some(active) if !supported.contains(active) => Err(VersionError::Unsupported {
+        Some(active) if active > supported.max => Err(VersionError::Unsupported {
             data_dir: data_dir.to_owned(),
             active,
             supported,
@@ -81,23 +77,10 @@ pub fn record_active(data_dir: &Path, version: RecordVersion) -> io::Result<()> 
     write(data_dir, Some(version))
 }
 
-/// Records that the directory was migrated from the 0.1 record format `format`.
-///
-/// # Errors
-/// Fails if the file cannot be written.
-pub fn record_migrated(data_dir: &Path, format: u32, active: RecordVersion) -> io::Result<()> {
-    save(data_dir, Some(active), Some(format))
-}
-
 fn write(data_dir: &Path, active: Option<RecordVersion>) -> io::Result<()> {
-    save(data_dir, active, read(data_dir)?.and_then(|w| w.format))
-}
-
-fn save(data_dir: &Path, active: Option<RecordVersion>, format: Option<u32>) -> io::Result<()> {
     let written = DataVersion {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         active: active.map(|v| v.0),
-        format,
     };
     let text = serde_json::to_string(&written).map_err(io::Error::other)?;
     write_private(&data_dir.join(FILE), text.as_bytes())
@@ -147,30 +130,16 @@ mod tests {
         assert_eq!(active(dir.path()).unwrap(), Some(RecordVersion(2)));
         check_for(dir.path(), supported(1, 2)).unwrap();
         check_for(dir.path(), supported(2, 3)).unwrap();
-        for (too_old_or_new, text) in [
-            (supported(1, 1), "version 1."),
-            (supported(3, 4), "versions 3 to 4."),
+        check_for(dir.path(), supported(3, 4)).expect("older data opens");
+        let refused = check_for(dir.path(), supported(1, 1)).unwrap_err();
+        let refused = refused.to_string();
+        for part in [
+            "uses record version 2",
+            "version 1.",
+            "which last ran here, or newer",
         ] {
-            let refused = check_for(dir.path(), too_old_or_new)
-                .unwrap_err()
-                .to_string();
-            for part in [
-                "uses record version 2",
-                text,
-                "which last ran here, or newer",
-            ] {
-                assert!(refused.contains(part), "{part}: {refused}");
-            }
+            assert!(refused.contains(part), "{part}: {refused}");
         }
-    }
-
-    #[test]
-    fn a_migrated_directory_keeps_its_old_format_number() {
-        let dir = tempfile::tempdir().unwrap();
-        record_migrated(dir.path(), 3, RecordVersion(1)).unwrap();
-        record_agent_version(dir.path()).unwrap();
-        check(dir.path()).unwrap();
-        assert_eq!(read(dir.path()).unwrap().unwrap().format, Some(3));
     }
 
     #[test]

@@ -41,7 +41,7 @@ use ack_tracker::AckTracker;
 use carry_over::CarryOver;
 use ha_core::base::id::NodeId;
 use ha_core::base::sync::{lock, read_lock, write_lock};
-use ha_core::base::time::Instant;
+use ha_core::base::time::{Instant, Timestamp};
 use ha_core::base::version::{RecordVersion, VersionRange};
 use ha_core::control::controller::{NodeReport, RaftRole, RaftStatus};
 use ha_core::control::lease::{Lease, VoterGrant};
@@ -258,9 +258,32 @@ impl<R: Runtime> Consensus<R> {
             // These commands create the cluster, so there is no active version yet.
             Command::Found { version, .. } => *version,
             Command::Restore { facts, .. } | Command::Recover { facts, .. } => facts.active_version,
-            _ => self.versions.writes(),
+            _ => {
+                self.rebase_if_outdated(stamped.at).await?;
+                self.versions.writes()
+            }
         };
-        let version = version.max(RecordVersion(1));
+        self.write(version, stamped).await
+    }
+
+    /// No command is proposed below the oldest supported version. The majority that commits this
+    /// entry has been upgraded, because [`Versions`] keeps the older agents out.
+    async fn rebase_if_outdated(&self, at: Timestamp) -> Result<(), ProposeError> {
+        let supported = self.versions.record_versions();
+        let active = self.facts().active_version;
+        if active != RecordVersion::default() && active < supported.min {
+            let rebase = Command::Rebase(supported.max).stamp(at, "");
+            // A concurrent proposal may have raised the version first, so a rejection is harmless.
+            self.write(supported.max, rebase).await.map(drop)?;
+        }
+        Ok(())
+    }
+
+    async fn write(
+        &self,
+        version: RecordVersion,
+        stamped: StampedCommand,
+    ) -> Result<CommandResult, ProposeError> {
         let size = match ha_format::encode(version, &stamped) {
             Ok(bytes) => bytes.len(),
             Err(e) => return Err(ProposeError::NotYet(e)),

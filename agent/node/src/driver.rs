@@ -306,7 +306,8 @@ impl<R: Runtime> Driver<R> {
     }
 
     fn publish(&mut self) {
-        let (before, facts) = (self.view.routes(), self.consensus.effective_facts());
+        let before = self.view.routes();
+        let facts = self.consensus.facts();
         let routes = Routes::updated(&before, &facts, &self.controller.next_overlay());
         let now = self.env.clock.now();
         self.controller.note_routes(now, &before, &routes);

@@ -159,13 +159,13 @@ pub trait Peers: Send + Sync + 'static {
         body: Vec<u8>,
         within: Duration,
     ) -> Boxed<Result<Vec<u8>, CallError>>;
-    /// Sends a history request. `None`: the peer runs 0.2, which does not know the request.
+    /// Sends a history request.
     fn history(
         &self,
         to: CallTarget,
         request: HistoryRequest,
         within: Duration,
-    ) -> Boxed<Result<Option<HistoryReply>, CallError>>;
+    ) -> Boxed<Result<HistoryReply, CallError>>;
     /// Sends a beacon once, with a short timeout. The default is for nodes that are on no segment.
     fn send_beacon(&self, _: CallTarget, _: VipBeacon) -> Boxed<()> {
         Box::pin(std::future::ready(()))
@@ -402,7 +402,7 @@ pub trait SelfCheck: Send + Sync + 'static {
     fn backup(&self) -> String {
         String::new()
     }
-    /// The results of the node's probes of the virtual IPs. Empty before record version 2.
+    /// The results of the node's probes of the virtual IPs.
     fn vip_probe(&self) -> VipObservation {
         VipObservation::default()
     }

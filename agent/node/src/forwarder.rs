@@ -21,7 +21,6 @@ use crate::consensus::machine::AppliedState;
 use crate::environment::{Clock, Forwarding, ForwardingError};
 use crate::sticky_writer::LogBinder;
 use ha_core::base::id::NodeId;
-use ha_core::base::version::RecordVersion;
 use ha_core::control::direct::DirectReport;
 use ha_core::routing::direct::DirectPlan;
 use ha_core::routing::view::Routes;
@@ -30,9 +29,6 @@ use ha_core::state::direct::DirectTable;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::{Notify, watch};
-
-/// Older records cannot contain a [`DirectReport`].
-const FIRST_VERSION: RecordVersion = RecordVersion(2);
 
 /// Connects the forwarder to the rest of the node. No method waits.
 pub(crate) struct ForwarderLink {
@@ -88,13 +84,7 @@ impl ForwarderLink {
 
     /// The report, and why direct mode makes the node ineligible for the virtual IP.
     pub(crate) fn report(&self, facts: &Facts) -> (DirectReport, Option<String>) {
-        if facts.active_version < FIRST_VERSION {
-            return Default::default();
-        }
-        let mut report = self.report.borrow().clone();
-        if facts.active_version < faults::FIRST_VERSION {
-            report.faults.clear();
-        }
+        let report = self.report.borrow().clone();
         let omission = self.omission.borrow().clone();
         let why_not = match (report.problem.as_str(), report.unsupported.as_str()) {
             ("", "") if omission.is_some() => omission

@@ -67,8 +67,6 @@ pub async fn continue_terms_after(store: &dyn LogStore, me: NodeId, term: u64) -
 /// # Errors
 /// A value does not exist at the active version.
 pub fn fit_into_entry(mut facts: Facts) -> std::io::Result<Facts> {
-    // A backup may have a version that this build reads but does not write.
-    facts.active_version = facts.active_version.max(CURRENT.min);
     // 1 KiB is left for the command's tag, timestamp and author.
     while encode(facts.active_version, &facts)?.len() > PROPOSAL_MAX - (1 << 10) {
         if !Arc::make_mut(&mut facts.events).forget_half()
@@ -130,7 +128,10 @@ mod tests {
     /// A long-running cluster can be restored. Only old data is dropped.
     #[test]
     fn a_large_state_is_trimmed_to_one_entry() {
-        let mut facts = Facts::default();
+        let mut facts = Facts {
+            active_version: CURRENT.max,
+            ..Facts::default()
+        };
         for n in 0..3000 {
             Arc::make_mut(&mut facts.events).add(
                 Timestamp(n),

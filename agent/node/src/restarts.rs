@@ -37,7 +37,7 @@ impl Restarts {
         let mut before = std::mem::take(&mut self.watches);
         for place in placement::on_node(facts, me) {
             let (id, warmup) = (place.id, place.server.warmup);
-            if warmup.is_zero() || !facts.follows_restarts() {
+            if warmup.is_zero() {
                 continue;
             }
             let mut watch = before

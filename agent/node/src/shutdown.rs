@@ -16,7 +16,6 @@ use futures_util::future::join_all;
 use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
 use ha_core::control::controller::{Controller, Event, HandoverReason, Urgency};
-use ha_core::state::restarts::Restart;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -35,7 +34,6 @@ pub enum Preparation {
     Deadline,
     Cancelled,
     NoQuorum,
-    OlderRelease,
 }
 
 impl Preparation {
@@ -46,7 +44,6 @@ impl Preparation {
             Self::Deadline => "deadline",
             Self::Cancelled => "cancelled",
             Self::NoQuorum => "no-quorum",
-            Self::OlderRelease => "older-release",
         }
     }
 }
@@ -73,9 +70,6 @@ impl<R: Runtime> Consensus<R> {
     async fn empty_machine(&self, driver: &DriverHandle, limit: Duration) -> Preparation {
         let at = self.env.clock.now();
         let deadline = at + limit;
-        if self.facts().active_version < Restart::FIRST_VERSION {
-            return Preparation::OlderRelease;
-        }
         if driver.ask(move |c| c.has_lost_quorum(at)).await != Some(false) {
             return Preparation::NoQuorum;
         }

@@ -13,7 +13,6 @@ use crate::consensus::types::Runtime;
 use crate::environment::{Boxed, Clock};
 use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
-use ha_core::base::version::RecordVersion;
 use ha_core::routing::dispatch::{PendingBindings, RecentBinding};
 use ha_core::state::command::Command;
 use ha_core::state::stick::{StickEntry, StickKey};
@@ -29,8 +28,6 @@ const BATCH_MAX: usize = 1000;
 const PENDING_MAX: usize = 65_536;
 /// How long a committed binding stays here, so that every worker's view has time to show it.
 const RETAIN_COMMITTED: Duration = Duration::from_millis(250);
-/// The version from which a VIP owner merges the bindings that it could not commit.
-const KEEPS_FAILED_FROM: RecordVersion = RecordVersion(4);
 /// How long a VIP owner repeats a failed binding. After a loss of quorum, its lease returns before
 /// Raft accepts writes. A binding that is merged later may move a client that another owner has served.
 const RETRY_FOR: Duration = Duration::from_secs(3);
@@ -167,7 +164,7 @@ impl LogBinder {
                         let repeated = batch.extract_if(.., |(_, entry)| !entry.is_refresh());
                         self.lock().queue.extend(repeated.map(|(key, _)| key));
                     }
-                    if !batch.is_empty() && consensus.facts().active_version >= KEEPS_FAILED_FROM {
+                    if !batch.is_empty() {
                         // The sessions were forwarded anyway, so their clients must keep these servers.
                         consensus.bind_locally(&batch);
                     }

@@ -1,6 +1,7 @@
 //! Reads a Raft log without starting Raft, for startup checks and recovery.
 
 use crate::log_store::{LogStore, Meta};
+use crate::old_defaults;
 use ha_core::base::id::NodeId;
 use ha_core::base::time::Timestamp;
 use ha_core::base::version::CURRENT;
@@ -82,7 +83,7 @@ impl StoredState {
             Payload::Blank => {}
             // A command that was rejected originally is rejected again.
             Payload::Command(stamped) => {
-                drop(self.state.apply(stamped));
+                drop(old_defaults::apply(&mut self.state, stamped));
                 self.last_at = stamped.at;
             }
             Payload::Membership(membership) => self.membership = membership.clone(),

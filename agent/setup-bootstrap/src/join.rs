@@ -131,7 +131,7 @@ pub(crate) async fn request_admission(
                 request.probe_first = false;
             }
             Ok(reply) => break reply,
-            Err(JoinError::Final(why) | JoinError::Invalid(why)) => {
+            Err(JoinError::Final(why)) => {
                 return Err(BootstrapError::JoinRefused(why));
             }
             Err(JoinError::Retry(why)) if boot_now() >= deadline => {
@@ -222,8 +222,6 @@ impl Admission {
 }
 
 pub(crate) enum JoinError {
-    /// The member does not accept the form of the request.
-    Invalid(String),
     /// A retry may succeed.
     Retry(String),
     Final(String),
@@ -268,9 +266,6 @@ pub(crate) async fn send_join(
             // There is no leader at the moment, or another node is joining.
             Code::Unavailable | Code::FailedPrecondition | Code::DeadlineExceeded => {
                 JoinError::Retry(format!("{address} is not ready: {}", s.message()))
-            }
-            Code::InvalidArgument => {
-                JoinError::Invalid(format!("{address} refused: {}", s.message()))
             }
             _ => JoinError::Final(format!("{address} refused: {}", s.message())),
         })

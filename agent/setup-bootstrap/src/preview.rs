@@ -16,8 +16,6 @@ pub enum PreviewError {
     Refused(String),
     #[error("{0}")]
     Unavailable(String),
-    #[error("the leader or that member is older than 0.4.0")]
-    Unsupported,
 }
 
 /// # Errors
@@ -38,7 +36,7 @@ pub async fn ask(
     loop {
         let so_far = match send_join(address, token, &request).await {
             Ok(reply) => {
-                let preview = reply.preview.ok_or(PreviewError::Unsupported)?;
+                let preview = reply.preview.unwrap_or_default();
                 if preview
                     .predecessor
                     .as_ref()
@@ -49,8 +47,9 @@ pub async fn ask(
                 Ok(preview)
             }
             Err(JoinError::Retry(why)) => Err(PreviewError::Unavailable(why)),
-            Err(JoinError::Invalid(_)) => return Err(PreviewError::Unsupported),
-            Err(JoinError::Final(why)) => return Err(PreviewError::Refused(why)),
+            Err(JoinError::Final(why)) => {
+                return Err(PreviewError::Refused(why));
+            }
         };
         let limit = if so_far.is_ok() {
             STOP_NOTICED

@@ -8,6 +8,7 @@ use crate::identity::Identity;
 use crate::{member, new_id, staging, write_cluster, write_first_keyring};
 use ha_config::AgentConfig;
 use ha_core::base::id::NodeId;
+use ha_core::base::version::CURRENT;
 use ha_core::control::recovery_guards::{self, RecoveryRefusal};
 use ha_core::model::TimingSettings;
 use ha_core::state::NewGeneration;
@@ -163,7 +164,14 @@ impl StoppedNode {
             now: wall_now(),
         };
         let mut carried = state.clone();
-        generation.prepare(Arc::make_mut(&mut carried.facts));
+        let carried_facts = Arc::make_mut(&mut carried.facts);
+        generation.prepare(carried_facts);
+        // A supported version stays, so that nodes of the previous release can rejoin.
+        if carried_facts.active_version < CURRENT.min {
+            carried_facts
+                .raise_version(CURRENT.max, generation.now, "recover --alone")
+                .ok();
+        }
         let (commands, dropped_events) = recovery::commands(&carried, old_id, member(config, me))?;
         let identity = write_cluster(
             &staged,

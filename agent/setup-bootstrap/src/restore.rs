@@ -5,6 +5,7 @@ use crate::identity::Identity;
 use crate::{member, new_id, staging, write_cluster, write_first_keyring};
 use ha_config::AgentConfig;
 use ha_core::base::id::NodeId;
+use ha_core::base::version::CURRENT;
 use ha_core::control::lineage::ClusterLineage;
 use ha_core::model::{Role, Timing};
 use ha_core::state::command::Command;
@@ -81,6 +82,10 @@ pub async fn restore(
         ..backup.facts
     };
     generation.prepare(&mut facts);
+    // A backup of the current version needs no change.
+    facts
+        .raise_version(CURRENT.max, generation.now, "restore")
+        .ok();
     let facts = fit_into_entry(facts)?;
     let servers_down = generation.mark_servers_down(&facts);
     let restore = Command::Restore {

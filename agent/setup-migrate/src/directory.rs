@@ -4,11 +4,11 @@
 //! [`staging`] then swaps them in, and the next start completes an interrupted swap.
 
 use crate::error::{MigrationError, MigrationFailure};
-use crate::{FORMAT, TARGET, log};
+use crate::{TARGET, log};
 use ha_core::base::id::NodeId;
 use ha_core::model::Timing;
-use ha_node_store::SledStore;
 use ha_node_store::version_file;
+use ha_node_store::{SledStore, copy_store};
 use ha_os::wall_now;
 use ha_setup_bootstrap::identity::Identity;
 use ha_setup_bootstrap::staging;
@@ -62,7 +62,7 @@ fn migrate(data_dir: &Path) -> Result<(), MigrationFailure> {
         return Err(error);
     }
     let original = staging::commit(data_dir, wall_now())?;
-    tracing::info!(target: "ha_agent::migrate::directory", original = %original.display(), "migrated the data directory from ha-agent 0.1");
+    tracing::info!(original = %original.display(), "migrated the data directory from ha-agent 0.1");
     Ok(())
 }
 
@@ -86,31 +86,14 @@ fn build(data_dir: &Path, staging: &Path, identity: &Identity) -> Result<(), Mig
     }
     // Opening a store writes to it, so the migration reads a copy.
     let scratch = staging.join("copy");
-    fs::create_dir(&scratch)?;
-    for name in ["log", "mark", "snapshot"] {
-        if has(name) {
-            copy(&data_dir.join(name), &scratch.join(name))?;
-        }
-    }
+    copy_store(data_dir, &scratch)?;
     log::convert(
         &SledStore::open(&scratch)?,
         &SledStore::create(staging, identity.store)?,
     )?;
     Keyring::load(data_dir)?.save(staging)?;
-    version_file::record_migrated(staging, FORMAT.into(), TARGET)?;
+    version_file::record_active(staging, TARGET)?;
     Ok(identity.save(staging)?)
-}
-
-fn copy(from: &Path, to: &Path) -> io::Result<()> {
-    if !from.is_dir() {
-        return fs::copy(from, to).map(drop);
-    }
-    fs::create_dir(to)?;
-    for entry in fs::read_dir(from)? {
-        let name = entry?.file_name();
-        copy(&from.join(&name), &to.join(&name))?;
-    }
-    Ok(())
 }
 
 /// Locks the file, if it exists, until the result is dropped.

@@ -3,6 +3,9 @@
 //! The active version is replicated state. A log entry raises it once every member supports the new
 //! version; it is never lowered or computed locally. Everything that other nodes read is written at
 //! the active version, so nodes can be upgraded, and downgraded, one at a time until it is raised.
+//!
+//! Data below [`CURRENT`] only opens: the first leader raises its version before any other change,
+//! without waiting for the absent members.
 
 use serde::Serialize;
 use std::fmt;
@@ -12,13 +15,18 @@ use std::fmt;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 pub struct RecordVersion(pub u32);
 
+impl RecordVersion {
+    /// Every release reads the records from this version on.
+    pub const FIRST: RecordVersion = RecordVersion(1);
+}
+
 impl fmt::Display for RecordVersion {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)
     }
 }
 
-/// The versions that an agent reads and writes. The default, for an agent that has reported none,
+/// The active versions at which an agent can run. The default, for an agent that has reported none,
 /// matches no real version.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct VersionRange {
@@ -27,10 +35,10 @@ pub struct VersionRange {
     pub max: RecordVersion,
 }
 
-/// The versions that this agent supports.
+/// The versions that this agent supports: that of the previous release, and its own.
 pub const CURRENT: VersionRange = VersionRange {
-    min: RecordVersion(1),
-    max: RecordVersion(6),
+    min: RecordVersion(6),
+    max: RecordVersion(7),
 };
 
 impl VersionRange {

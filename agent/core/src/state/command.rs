@@ -244,6 +244,9 @@ pub enum Command {
     Incident(IncidentCommand),
     /// Activates a record version, irreversibly.
     Activate(RecordVersion),
+    /// Activates a record version whatever the members' records say. It is the first command after
+    /// the upgrade of a stopped cluster, whose absent members must be upgraded before they return.
+    Rebase(RecordVersion),
     /// The leader acquired the VIPs.
     #[serde(rename = "Holder")]
     Owner {

@@ -3,7 +3,8 @@
 use super::{ConfigVersion, Facts, HISTORY_MAX};
 use crate::base::id::ServerId;
 use crate::base::time::Timestamp;
-use crate::model::{ClusterConfig, Member, OnDown};
+use crate::base::version::RecordVersion;
+use crate::model::{ClusterConfig, Member};
 use crate::state::command::{CommandResult, Outcome, Rejection};
 use crate::state::events::EventKind;
 use crate::state::timing::Retiming;
@@ -20,9 +21,8 @@ impl Facts {
         by: &str,
     ) -> CommandResult {
         self.check_version(expect)?;
-        // A stored "purge" may be the former default. A file that makes it explicit differs only in
-        // its text. The API proposes the stored text for a file that changes nothing.
-        let has_new_text = self.active_version >= OnDown::FINISH_SINCE
+        // The API proposes the stored text for a file that changes no setting.
+        let has_new_text = self.active_version >= RecordVersion(5)
             && self.history.back().is_some_and(|last| last.text != text);
         if **self.written() == *config && !has_new_text && self.config_version > 0 {
             return Ok(Outcome::Configured(self.config_version));

@@ -3,7 +3,6 @@
 use super::Facts;
 use super::command::Outcome;
 use crate::base::time::Timestamp;
-use crate::base::version::RecordVersion;
 use std::sync::Arc;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,7 +17,6 @@ pub struct DrillReport {
 }
 
 impl DrillReport {
-    pub const FIRST_VERSION: RecordVersion = RecordVersion(4);
     /// The number of reports that the cluster keeps.
     pub const KEPT: usize = 10;
     /// The size of the largest report that the API accepts, in bytes.

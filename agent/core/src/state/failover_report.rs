@@ -114,10 +114,6 @@ pub struct SurvivorTakeover {
     pub kept_vip: bool,
 }
 
-impl SurvivorTakeover {
-    pub const FIRST_VERSION: RecordVersion = RecordVersion(4);
-}
-
 /// The latest reports of each kind, oldest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct FailoverReports {
@@ -280,8 +276,7 @@ impl Facts {
     /// A timeline that the leader proposed meanwhile must not replace a survivor's.
     pub(super) fn is_report_final(&self, number: u64) -> bool {
         let course = self.failovers.get(number).and_then(|r| r.course.as_ref());
-        self.active_version >= SurvivorTakeover::FIRST_VERSION
-            && course.is_some_and(|c| c.unheard.is_empty())
+        self.active_version >= RecordVersion(4) && course.is_some_and(|c| c.unheard.is_empty())
     }
 
     /// Opens a failover report for a change of VIP owner. The first owner of a cluster gets none.

@@ -93,20 +93,28 @@ impl Facts {
         at: Timestamp,
         by: &str,
     ) -> CommandResult {
+        let mut members = self.members.values();
+        match members.find(|m| !m.record_versions.contains(version)) {
+            Some(member) if version > self.active_version => Err(Rejection::VersionUnsupported {
+                version,
+                node: member.name.clone(),
+            }),
+            _ => self.raise_version(version, at, by),
+        }
+    }
+
+    /// # Errors
+    /// The version is not higher than the active one.
+    pub fn raise_version(
+        &mut self,
+        version: RecordVersion,
+        at: Timestamp,
+        by: &str,
+    ) -> CommandResult {
         if version <= self.active_version {
             return Err(Rejection::VersionNotHigher {
                 version,
                 active: self.active_version,
-            });
-        }
-        if let Some(m) = self
-            .members
-            .values()
-            .find(|m| !m.record_versions.contains(version))
-        {
-            return Err(Rejection::VersionUnsupported {
-                version,
-                node: m.name.clone(),
             });
         }
         let before = self.active_version;

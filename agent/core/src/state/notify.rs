@@ -4,7 +4,6 @@
 use super::Facts;
 use crate::base::id::NodeId;
 use crate::base::time::Timestamp;
-use crate::base::version::RecordVersion;
 use crate::model::{NotifyChannel, Rate, Severity};
 use crate::state::command::{CommandResult, Outcome, Rejection};
 use crate::state::events::EventKind;
@@ -112,9 +111,6 @@ pub struct SentAlert {
 }
 
 impl SentAlert {
-    /// The first record version that stores this.
-    pub const SINCE: RecordVersion = RecordVersion(5);
-
     /// The sender's clock may have been ahead of `now`.
     pub(crate) fn is_younger(&self, age: Duration, now: Timestamp) -> bool {
         Duration::from_millis(now.0.abs_diff(self.sent_at.0)) < age
@@ -131,11 +127,6 @@ pub struct ChannelHealth {
     /// When the mail server last refused the current credentials. If it refused a test, this equals
     /// `tested_at`, and alerts do not wait.
     pub login_refused_at: Option<Timestamp>,
-}
-
-impl ChannelHealth {
-    /// The first record version that stores this, and `test_interval`.
-    pub const SINCE: RecordVersion = RecordVersion(4);
 }
 
 /// The node that is sending a message.
@@ -191,7 +182,7 @@ impl Facts {
     }
 
     /// Ends the login pause of each channel that `has_changed`, even if the leader fails right after
-    /// the change. Before [`ChannelHealth::SINCE`], no cursor has such a pause.
+    /// the change.
     pub(super) fn forget_refused_logins(&mut self, has_changed: impl Fn(&NotifyChannel) -> bool) {
         for notify in self.config.notifies.iter().filter(|n| has_changed(n)) {
             let key = (notify.name.clone(), Lane::Usual);

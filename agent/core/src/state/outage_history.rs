@@ -12,9 +12,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-pub const FIRST_VERSION: RecordVersion = RecordVersion(4);
-/// The first record version with the [planned states](ServiceState::is_planned).
-pub const PLANNED_FROM: RecordVersion = RecordVersion(5);
 /// At least 13 months.
 pub const RETENTION: Duration = Duration::from_secs(400 * 86_400);
 /// An outage takes two to four spans.
@@ -187,7 +184,7 @@ impl Facts {
         for (service, history) in all.iter_mut() {
             let removed = history.removed.unwrap_or(configured_at);
             history.removed = (!configured.contains(service)).then_some(removed);
-            if history.removed.is_none() && self.active_version >= PLANNED_FROM {
+            if history.removed.is_none() && self.active_version >= RecordVersion(5) {
                 // The span is empty unless the service has just returned.
                 history.timeline.add(Span {
                     start: removed,

@@ -109,8 +109,7 @@ impl Overlay {
             .filter(|(id, h)| h.warms && !self.health.contains_key(id));
         let warming = replicated.map(|(id, _)| id).chain(&self.warming).copied();
         warming.filter(|id| {
-            facts.follows_restarts()
-                && !facts.in_maintenance(*id)
+            !facts.in_maintenance(*id)
                 && placement::of(facts, *id)
                     .is_some_and(|place| facts.routes_each_client(place.backend))
         })
@@ -118,11 +117,6 @@ impl Overlay {
 }
 
 impl Facts {
-    /// Whether every member reports restarts, and uses warming servers as a last resort.
-    pub const fn follows_restarts(&self) -> bool {
-        self.active_version.0 >= 4
-    }
-
     /// Whether the VIP owner can move this backend's clients one by one. Those of an active/passive
     /// backend or a direct frontend follow the replicated health.
     pub fn routes_each_client(&self, backend: &Backend) -> bool {

@@ -72,8 +72,8 @@ impl Facts {
         }
     }
 
-    /// Whether a window drains as a patch does, and a drain is closed before it ends as empty.
-    pub const fn empties_alike(&self) -> bool {
+    /// Whether a window drains as a patch does. Only the replay of old entries can find it false.
+    pub(super) const fn empties_alike(&self) -> bool {
         self.active_version.0 >= 6
     }
 

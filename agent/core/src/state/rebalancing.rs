@@ -5,7 +5,6 @@ use super::command::Outcome;
 use super::events::EventKind;
 use crate::base::id::ServerId;
 use crate::base::time::Timestamp;
-use crate::base::version::RecordVersion;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -31,7 +30,6 @@ pub struct Rebalancing {
 }
 
 impl Rebalancing {
-    pub const FIRST_VERSION: RecordVersion = RecordVersion(4);
     /// After this time, nobody expects clients to move any more.
     pub const LIFETIME: Duration = Duration::from_secs(24 * 3600);
 }

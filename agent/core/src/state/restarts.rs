@@ -14,7 +14,6 @@ use super::events::typed::TypedEvent;
 use super::placement::Placement;
 use crate::base::id::NodeId;
 use crate::base::time::Timestamp;
-use crate::base::version::RecordVersion;
 use serde::Serialize;
 use std::time::Duration;
 
@@ -28,7 +27,6 @@ pub struct Restart {
 }
 
 impl Restart {
-    pub const FIRST_VERSION: RecordVersion = RecordVersion(6);
     /// The time in which a machine is expected back. Any planned absence keeps its vote that long.
     pub const OVERDUE_AFTER: Duration = Duration::from_secs(30 * 60);
     /// A fault that the boot has left becomes a condition within this time.

@@ -5,12 +5,9 @@
 
 use crate::base::network::Network;
 use crate::base::time::Timestamp;
-use crate::base::version::RecordVersion;
 use serde::Serialize;
 use std::net::IpAddr;
 
-/// The first version with a [`WebUiState`].
-pub const FIRST_VERSION: RecordVersion = RecordVersion(3);
 pub const DEFAULT_PORT: u16 = 8404;
 /// Limit on allowed networks.
 pub const ALLOW_MAX: usize = 256;

@@ -119,6 +119,7 @@ enums! {
         [4] 125 => StoreDrillReport { drill: String, json: Vec<u8> },
         [6] 126 => Restart { node: NodeId, step: RestartStep },
         [6] 127 => CloseDrain { target: AdminTarget, began: Timestamp },
+        [7] 128 => Rebase(version: RecordVersion),
     }
     RestartStep { 0 => Began, 1 => Booted, 2 => Overdue, 3 => Returned }
     HookCommand {

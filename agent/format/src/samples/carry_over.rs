@@ -3,7 +3,7 @@
 use super::{Samples, model};
 use crate::RecordError;
 use ha_core::base::id::ServerId;
-use ha_core::control::carry_over::{CarriedList, CarriedSession, ListReply, SINCE, SessionOrder};
+use ha_core::control::carry_over::{CarriedList, CarriedSession, ListReply, SessionOrder};
 use ha_core::control::tickle::ClientConnection;
 use ha_core::routing::jobs::{JobCount, JobQuery};
 use std::net::{IpAddr, Ipv6Addr};
@@ -11,7 +11,7 @@ use std::time::Duration;
 
 /// All are encoded as plain records, without the sender's versions.
 pub(super) fn lists(samples: &mut Samples) -> Result<(), RecordError> {
-    if samples.at < SINCE {
+    if samples.at.0 < 5 {
         return Ok(());
     }
     if samples.at.0 >= 6 {

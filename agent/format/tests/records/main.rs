@@ -41,7 +41,7 @@ fn bytes_of(hex: &str) -> Vec<u8> {
 #[test]
 fn golden_files_match_in_both_directions() {
     let mut versions = 0;
-    for version in (CURRENT.min.0..=CURRENT.max.0).map(RecordVersion) {
+    for version in (V1.0..=CURRENT.max.0).map(RecordVersion) {
         let dir = golden(version);
         let samples = all(version).unwrap();
         let files = files(&samples);
@@ -100,7 +100,7 @@ fn ends(length: usize) -> impl Iterator<Item = usize> {
 
 #[test]
 fn samples_round_trip_and_fail_when_truncated() {
-    for version in (CURRENT.min.0..=CURRENT.max.0).map(RecordVersion) {
+    for version in (V1.0..=CURRENT.max.0).map(RecordVersion) {
         for sample in all(version).unwrap() {
             let what = format!("{} {} at {version}", sample.record, sample.name);
             assert_eq!((sample.reads)(&sample.bytes), Ok(true), "{what}");

@@ -22,7 +22,7 @@ use ha_core::control::carry_over;
 use ha_core::control::controller::RaftStatus;
 use ha_core::state::command::{Command, StampedCommand};
 use ha_core::state::events::EventKind;
-use ha_core::state::events::filter::{SPLIT_BRAIN, first_version};
+use ha_core::state::events::filter::SPLIT_BRAIN;
 use ha_core::state::failover_report::SurvivorTakeover;
 use ha_core::state::stick::{LocalBindings, StickEntry, StickKey, StickTable};
 use std::collections::VecDeque;
@@ -149,9 +149,7 @@ impl<R: Runtime> Consensus<R> {
 
     /// Queues the event that this node was one of two VIP owners.
     pub fn note_split_brain(&self, text: String) {
-        // An older leader refuses the kind, which would block the events behind it.
-        let is_known = self.facts().active_version >= first_version(SPLIT_BRAIN);
-        self.note_event(if is_known { SPLIT_BRAIN } else { EVENT_KIND }, text);
+        self.note_event(SPLIT_BRAIN, text);
     }
 
     /// Handles [`Call::Merge`].

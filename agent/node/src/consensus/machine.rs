@@ -8,12 +8,11 @@
 //! a server visits every binding. Readers never wait for that, because their lock is held only to
 //! copy pointers.
 
-use super::Consensus;
 use super::convert::RecordConvert;
 use super::types::{Applied, LogId, Membership, Proposal, Runtime, Snapshot, SnapshotMeta, Types};
 use super::versions::Versions;
 use crate::log_store::{LogStore, StoredSnapshot};
-use crate::stored_defaults;
+use crate::old_defaults;
 use futures_util::{Stream, TryStreamExt};
 use ha_core::base::sync::lock;
 use ha_core::base::time::Timestamp;
@@ -43,8 +42,6 @@ pub struct StateMachine<R: Runtime> {
     versions: Versions,
     listener: StickListener,
     pub(super) on_local_change: Arc<tokio::sync::Notify>,
-    /// Whether the last applied entry came from the migration of a 0.1 log.
-    after_import: bool,
 }
 
 struct Inner<R: Runtime> {
@@ -53,7 +50,7 @@ struct Inner<R: Runtime> {
     state: ClusterState,
     /// Readers see these changes, but entries and snapshots do not.
     local: LocalChanges,
-    stored_defaults: stored_defaults::Cache,
+    old_defaults: old_defaults::Cache,
 }
 
 impl<R: Runtime> Inner<R> {
@@ -62,11 +59,10 @@ impl<R: Runtime> Inner<R> {
         self.state.facts.prepare_index();
         let applied_index = self.applied.map_or(0, |l| l.index);
         let facts = self.local.overlay(&self.state.facts, applied_index);
-        let effective_facts = self.stored_defaults.correct(&facts);
-        effective_facts.prepare_index();
+        let facts = self.old_defaults.converted(facts);
+        facts.prepare_index();
         AppliedState {
             facts,
-            effective_facts,
             stick: self.state.stick.table().clone(),
             clock: self.state.clock,
             applied_term: self.applied.map_or(0, |l| l.leader_id.term),
@@ -80,8 +76,6 @@ impl<R: Runtime> Inner<R> {
 pub struct AppliedState {
     /// Everything but the bindings, with a survivor's [`LocalChanges`].
     pub facts: Arc<Facts>,
-    /// `facts` with the corrections of [`stored_defaults`].
-    pub effective_facts: Arc<Facts>,
     pub stick: StickTable,
     /// The latest timestamp of an applied command.
     pub clock: Timestamp,
@@ -89,13 +83,6 @@ pub struct AppliedState {
     pub applied_term: u64,
     /// The index of the newest applied entry.
     pub applied_index: u64,
-}
-
-impl<R: Runtime> Consensus<R> {
-    /// The current [`AppliedState::effective_facts`], at the cost of one pointer copy.
-    pub(crate) fn effective_facts(&self) -> Arc<Facts> {
-        self.machine.published().effective_facts.clone()
-    }
 }
 
 impl<R: Runtime> Clone for StateMachine<R> {
@@ -109,7 +96,6 @@ impl<R: Runtime> Clone for StateMachine<R> {
             versions: self.versions.clone(),
             listener: self.listener.clone(),
             on_local_change: self.on_local_change.clone(),
-            after_import: self.after_import,
         }
     }
 }
@@ -129,7 +115,7 @@ impl<R: Runtime> StateMachine<R> {
             membership: Membership::<R>::default(),
             state: ClusterState::default(),
             local: LocalChanges::default(),
-            stored_defaults: stored_defaults::Cache::default(),
+            old_defaults: old_defaults::Cache::default(),
         };
         let mut snapshot_size = 0;
         if let Some(stored) = store.load_snapshot()? {
@@ -153,7 +139,6 @@ impl<R: Runtime> StateMachine<R> {
             versions,
             listener,
             on_local_change: Arc::default(),
-            after_import: false,
         })
     }
 
@@ -172,7 +157,7 @@ impl<R: Runtime> StateMachine<R> {
                 io::Error::other("the log store closed before the active version was saved")
             })??;
         }
-        if self.versions.record_versions().contains(version) {
+        if version <= self.versions.record_versions().max {
             Ok(())
         } else {
             Err(self.versions.halt(version).into())
@@ -296,13 +281,6 @@ impl<R: Runtime> RaftStateMachine<Types<R>> for StateMachine<R> {
         S: Stream<Item = Result<EntryResponder<Types<R>>, io::Error>> + Unpin + OptionalSend,
     {
         while let Some((entry, responder)) = entries.try_next().await? {
-            // Release 0.2.0 cannot apply imported entries. A snapshot behind the last one ensures
-            // that a node which joins later receives their result instead.
-            let is_imported =
-                matches!(&entry.payload, EntryPayload::Normal(p) if p.stamped.is_imported());
-            if std::mem::replace(&mut self.after_import, is_imported) && !is_imported {
-                self.build_snapshot().await?;
-            }
             let facts = self.published().facts.clone();
             if let EntryPayload::Normal(Proposal { stamped, .. }) = &entry.payload
                 && let Some(version) = version_after(&facts, stamped)
@@ -315,7 +293,7 @@ impl<R: Runtime> RaftStateMachine<Types<R>> for StateMachine<R> {
                 let answer = match entry.payload {
                     EntryPayload::Blank => Applied(Ok(ha_core::state::command::Outcome::Done)),
                     EntryPayload::Normal(Proposal { stamped, .. }) => {
-                        let answer = inner.state.apply(&stamped);
+                        let answer = old_defaults::apply(&mut inner.state, &stamped);
                         self.versions.applied(inner.state.facts.active_version);
                         Applied(answer)
                     }
@@ -389,7 +367,8 @@ fn version_after(facts: &Arc<Facts>, stamped: &StampedCommand) -> Option<RecordV
     let (Command::Found { .. }
     | Command::Restore { .. }
     | Command::Recover { .. }
-    | Command::Activate(_)) = &stamped.command
+    | Command::Activate(_)
+    | Command::Rebase(_)) = &stamped.command
     else {
         return None;
     };

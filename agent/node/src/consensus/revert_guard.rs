@@ -264,10 +264,7 @@ impl<R: Runtime> HistoryGuard<R> {
     }
 
     async fn exchange(&self, peer: &CallTarget, timeout: Duration) -> Result<(), CallError> {
-        // A 0.2 agent cannot compare. Refusing it would make a rolling upgrade impossible.
-        let Some(reply) = self.send_history(peer, false, timeout).await? else {
-            return Ok(());
-        };
+        let reply = self.send_history(peer, false, timeout).await?;
         if let Some(original) = reply.original {
             self.fence(StaleReason::Cloned { original });
             return Err(unreachable("this node is a clone"));
@@ -290,7 +287,7 @@ impl<R: Runtime> HistoryGuard<R> {
         peer: &CallTarget,
         diverged: bool,
         timeout: Duration,
-    ) -> Result<Option<HistoryReply>, CallError> {
+    ) -> Result<HistoryReply, CallError> {
         let history = self.summary().map_err(unreachable)?;
         let request = HistoryRequest::Compare { history, diverged };
         self.env.peers.history(peer.clone(), request, timeout).await
@@ -366,7 +363,7 @@ impl<R: Runtime> HistoryGuard<R> {
             .history(to, HistoryRequest::Query, ORIGINAL_TIMEOUT);
         reply
             .await
-            .is_ok_and(|reply| reply.is_none_or(|r| r.history.listen != claimed))
+            .is_ok_and(|reply| reply.history.listen != claimed)
     }
 
     /// Handles an IP address conflict on a virtual IP that this node owns.

@@ -11,7 +11,6 @@ use ha_core::base::version::CURRENT;
 use ha_core::control::tickle::ClientConnection;
 use ha_core::routing::jobs::{JobCount, JobQuery};
 use ha_core::state::placement;
-use ha_core::state::restarts::Restart;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::{Arc, Mutex, OnceLock};
@@ -101,7 +100,7 @@ impl<R: Runtime> Consensus<R> {
     /// `None` if the node does not answer.
     pub(crate) async fn ask_for_jobs(&self, node: NodeId, open: &OpenJobs) -> Option<u64> {
         let min_age = self.env.clock.now() - open.at;
-        let body = ha_format::encode(Restart::FIRST_VERSION, &JobQuery { min_age }).ok()?;
+        let body = ha_format::encode(CURRENT.min, &JobQuery { min_age }).ok()?;
         let at = self.address_of(node)?;
         let call = self
             .env
@@ -121,9 +120,6 @@ impl<R: Runtime> Consensus<R> {
             places.filter(|place| facts.hosts(from, place)).count() as u64
         };
         let jobs = self.read_machine(count).await;
-        Ok(ha_format::encode(
-            Restart::FIRST_VERSION,
-            &JobCount { jobs },
-        )?)
+        Ok(ha_format::encode(CURRENT.min, &JobCount { jobs })?)
     }
 }

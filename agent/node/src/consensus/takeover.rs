@@ -104,7 +104,7 @@ impl<R: Runtime> Consensus<R> {
         for _ in 0..ATTEMPTS {
             let ask = |member| self.history.send_history(member, false, COMPARE_TIMEOUT);
             let replies = join_all(members.iter().map(ask)).await;
-            let replies: Vec<_> = replies.into_iter().flatten().flatten().collect();
+            let replies: Vec<_> = replies.into_iter().flatten().collect();
             if replies.iter().any(|r| r.original.is_some()) {
                 break;
             }

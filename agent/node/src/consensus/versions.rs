@@ -8,6 +8,10 @@
 //! Every message states its sender's supported versions, so one exchange informs both ends. A peer
 //! gets the oldest version before that, and again after a failed call, because its agent may have
 //! been replaced.
+//!
+//! A node that starts with data below its oldest version is *outdated* until a leader has raised
+//! the version. That entry would halt any older agent, so the node exchanges messages only with
+//! peers that support its newest version. Older agents then neither vote for it nor hear from it.
 
 use crate::log_store::LogStore;
 use ha_core::base::id::NodeId;
@@ -16,7 +20,7 @@ use ha_core::base::version::{RecordVersion, VersionRange};
 use ha_format::{Record, RecordError, sender_versions, version_of};
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 /// Maximum tracked peers; more than a cluster has.
@@ -30,6 +34,7 @@ pub struct Versions(Arc<Inner>);
 struct Inner {
     record_versions: VersionRange,
     active: AtomicU32,
+    is_outdated: AtomicBool,
     peers: Mutex<BTreeMap<NodeId, VersionRange>>,
     halted: Mutex<Option<String>>,
 }
@@ -40,6 +45,7 @@ impl Versions {
         Versions(Arc::new(Inner {
             record_versions,
             active: AtomicU32::new(0),
+            is_outdated: AtomicBool::new(false),
             peers: Mutex::default(),
             halted: Mutex::default(),
         }))
@@ -50,14 +56,26 @@ impl Versions {
         self.0.record_versions
     }
 
-    /// The version for stored records: the active one, or the oldest until that is known.
+    /// The version for stored records: the active one, or the first until that is known.
     pub fn writes(&self) -> RecordVersion {
-        RecordVersion(self.0.active.load(Ordering::Acquire)).max(self.0.record_versions.min)
+        RecordVersion(self.0.active.load(Ordering::Acquire)).max(RecordVersion::FIRST)
     }
 
     /// Sets the active version after applying an entry or snapshot.
     pub(super) fn applied(&self, active: RecordVersion) {
         self.0.active.store(active.0, Ordering::Release);
+        if active >= self.0.record_versions.min {
+            self.0.is_outdated.store(false, Ordering::Release);
+        }
+    }
+
+    /// The version that a peer must support.
+    fn required(&self) -> RecordVersion {
+        if self.0.is_outdated.load(Ordering::Acquire) {
+            self.0.record_versions.max
+        } else {
+            self.0.record_versions.min
+        }
     }
 
     /// Encodes a message for a peer.
@@ -72,9 +90,12 @@ impl Versions {
     /// Decodes a peer's message. The peer's supported versions are noted even if decoding fails.
     ///
     /// # Errors
-    /// The message is malformed or has a newer version.
+    /// The message is malformed or has a newer version, or the peer's release is too old.
     pub fn decode_from<T: Record>(&self, peer: NodeId, bytes: &[u8]) -> Result<T, RecordError> {
         self.note_version(peer, bytes);
+        if let Some(supported) = sender_versions(bytes).filter(|s| s.max < self.required()) {
+            return Err(RecordError::OlderPeer(supported));
+        }
         ha_format::decode_message(self.0.record_versions, bytes)
     }
 
@@ -95,10 +116,9 @@ impl Versions {
     }
 
     fn to(&self, peer: NodeId) -> RecordVersion {
-        let (own, peers) = (self.0.record_versions, self.peers());
-        peers
-            .get(&peer)
-            .map_or(own.min, |s| own.max.min(s.max).max(own.min))
+        let newest = self.peers().get(&peer).map(|supported| supported.max);
+        let newest = newest.unwrap_or_default();
+        newest.clamp(self.required(), self.0.record_versions.max)
     }
 
     fn note(&self, peer: NodeId, supported: VersionRange) {
@@ -140,18 +160,22 @@ impl Versions {
         lock(&self.0.halted).clone()
     }
 
-    /// Checks that this build can start on `store`.
+    /// Checks that this build can start on `store`, and notes whether its data is outdated.
     ///
     /// # Errors
-    /// The cluster's active version is unsupported.
+    /// The cluster's active version is too new.
     pub fn check(&self, store: &dyn LogStore) -> io::Result<()> {
-        match store.active()? {
-            Some(active) if !self.0.record_versions.contains(active) => Err(io::Error::new(
-                io::ErrorKind::Unsupported,
-                unsupported_message(active, self.0.record_versions),
-            )),
-            _ => Ok(()),
+        let Some(active) = store.active()? else {
+            return Ok(());
+        };
+        let supported = self.0.record_versions;
+        if active > supported.max {
+            let why = unsupported_message(active, supported);
+            return Err(io::Error::new(io::ErrorKind::Unsupported, why));
         }
+        let is_outdated = active < supported.min;
+        self.0.is_outdated.store(is_outdated, Ordering::Release);
+        Ok(())
     }
 }
 
@@ -206,6 +230,29 @@ mod tests {
             version_of(&new.encode_for(peer, &Released).unwrap()),
             Some(RecordVersion(1))
         );
+    }
+
+    #[test]
+    fn outdated_data_excludes_the_previous_release_until_it_is_rebased() {
+        let store = crate::log_store::memory::MemoryStore::default();
+        store.note_active(RecordVersion(5), Box::new(drop));
+        let own = Versions::of(record_versions(6, 7));
+        own.check(&store).unwrap();
+        let exchange = |min, max| {
+            let peer = Versions::of(record_versions(min, max));
+            let heard = peer.encode_for(node(1), &Released).unwrap();
+            let heard = own.decode_from::<Released>(node(2), &heard);
+            let sent = own.encode_for(node(2), &Released).unwrap();
+            let sent = peer.decode_from::<Released>(node(1), &sent);
+            (heard.is_ok(), sent.is_ok())
+        };
+        own.applied(RecordVersion(5));
+        assert_eq!(exchange(1, 5), (false, false));
+        assert_eq!(exchange(1, 6), (false, false));
+        assert_eq!(exchange(6, 7), (true, true));
+        own.applied(RecordVersion(6));
+        assert_eq!(exchange(1, 5), (false, false));
+        assert_eq!(exchange(1, 6), (true, true));
     }
 
     #[test]

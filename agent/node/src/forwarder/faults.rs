@@ -1,14 +1,11 @@
 //! Reports what fails the clients of the local servers although the rules are in effect.
 
 use super::{ErrorLog, Forwarder, Installed};
-use ha_core::base::version::RecordVersion;
 use ha_core::control::direct::DirectFault;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// Older records cannot contain the faults.
-pub(super) const FIRST_VERSION: RecordVersion = RecordVersion(3);
 const INTERVAL: Duration = Duration::from_secs(2);
 
 pub(super) async fn run(forwarder: &Forwarder, mut installed: watch::Receiver<Installed>) {

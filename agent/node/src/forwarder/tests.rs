@@ -160,7 +160,6 @@ fn facts(number: u64, phase: Phase) -> Facts {
         problem: String::new(),
     };
     Facts {
-        active_version: FIRST_VERSION,
         config: Arc::new(config),
         server_ids: Arc::new([(("b".into(), "s".into()), SERVER)].into()),
         direct: Arc::new(DirectTable {
@@ -173,10 +172,7 @@ fn facts(number: u64, phase: Phase) -> Facts {
 }
 
 fn without_direct_mode() -> Facts {
-    Facts {
-        active_version: FIRST_VERSION,
-        ..Facts::default()
-    }
+    Facts { ..Facts::default() }
 }
 
 fn connection(port: u16) -> DirectConnection {
@@ -458,7 +454,6 @@ async fn only_the_owner_binds_clients_and_polls_again_at_release() {
 #[test]
 fn missing_support_is_reported_and_affects_only_direct_frontends() {
     let link = ForwarderLink::new(Some("it runs on Windows".into()));
-    assert_eq!(link.report(&Facts::default()), Default::default());
     let (report, why_not) = link.report(&without_direct_mode());
     assert_eq!(
         (&*report.unsupported, why_not),

@@ -352,7 +352,6 @@ fn with_warm_up(port: u16, seen_by: SeenBy) -> (Facts, NodeId) {
         ..tcp(SECOND)
     };
     let (mut facts, me) = facts(&[port], &check);
-    facts.active_version.0 = 4;
     Arc::make_mut(&mut facts.config).backends[0].servers[0].warmup = 20 * SECOND;
     (facts, me)
 }

@@ -5,8 +5,9 @@
 
 use super::condition::{ConditionKind, ConditionNote};
 use super::rating::{Rated, backend_severity, oldest_config_version};
-use super::typed::{FIRST_VERSION, TypedEvent};
+use super::typed::TypedEvent;
 use super::{EVENTS_MAX, EventKind, EventRecord, Wording};
+use crate::base::version::RecordVersion;
 use crate::state::Facts;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -50,7 +51,7 @@ impl Facts {
 
     /// Call before an event is added.
     pub(in crate::state) fn keep_expiring_change(&mut self) {
-        let expires = self.active_version >= FIRST_VERSION && self.events.len() >= EVENTS_MAX;
+        let expires = self.active_version >= RecordVersion(3) && self.events.len() >= EVENTS_MAX;
         let Some(oldest) = self.events.kept().next().filter(|_| expires) else {
             return;
         };

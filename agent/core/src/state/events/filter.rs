@@ -1,7 +1,6 @@
 //! The names and severities by which notification channels and triggers select events.
 
 use super::{EventKind, TrustChange};
-use crate::base::version::RecordVersion;
 use crate::model::{Destination, EventFilter, NotifyChannel, Severity};
 
 /// The kind of the event that reports two simultaneous VIP owners.
@@ -49,7 +48,6 @@ pub const EVENT_NAMES: &[(&str, &str)] = &[
         "an action failed or its outcome is unknown, and a user must decide",
     ),
     ("sessions-ended", "a user ended sessions"),
-    // The names from here on need record version 2.
     ("outage", "the beginning and the end of most conditions"),
     ("quorum-lost", "a node has no quorum"),
     ("quorum-restored", "that node has quorum again"),
@@ -73,7 +71,6 @@ pub const EVENT_NAMES: &[(&str, &str)] = &[
     ("direct-failed", "direct mode cannot use a server"),
     ("direct-recovered", "that problem has ended"),
     ("notify-dropped", "a notification was undeliverable"),
-    // The names from here on need record version 3.
     ("node-stale", "a node's data was reverted or lost"),
     ("node-repaired", "that node has current data again"),
     (
@@ -98,7 +95,6 @@ pub const EVENT_NAMES: &[(&str, &str)] = &[
         "a change of on_quorum_loss to stop waits for a member",
     ),
     ("stop-settled", "that change no longer waits"),
-    // The names from here on need record version 5.
     ("port-down", "a port fails on every server"),
     ("port-up", "that port works again"),
     ("extra-active", "more servers are active than expected"),
@@ -108,7 +104,6 @@ pub const EVENT_NAMES: &[(&str, &str)] = &[
         "no load balancer polls the owner probe of a node",
     ),
     ("probe-resumed", "that problem has ended"),
-    // The names from here on need record version 6.
     ("restart", "a machine shuts down, or returns from that"),
     (
         "node-overdue",
@@ -124,21 +119,6 @@ pub const EVENT_NAMES: &[(&str, &str)] = &[
     ("vip-steady", "that problem has ended"),
     (SPLIT_BRAIN, "two nodes owned the virtual IPs at once"),
 ];
-
-/// The first record version whose agents match anything with this event name.
-pub fn first_version(name: &str) -> RecordVersion {
-    let position = |name| EVENT_NAMES.iter().position(|(known, _)| *known == name);
-    let firsts = [
-        ("restart", 6),
-        ("port-down", 5),
-        ("node-stale", 3),
-        ("outage", 2),
-    ];
-    let newest = firsts
-        .into_iter()
-        .find(|(first, _)| position(name) >= position(first));
-    RecordVersion(newest.map_or(1, |(_, version)| version))
-}
 
 /// Event kinds that are irrelevant to an audit and can be numerous.
 const NOT_AUDITED: &[&str] = &["certificate", "health", "dns", "mesh", "same", "stall"];

@@ -1,7 +1,7 @@
-//! Typed events as the free-form notes of record versions 1 and 2.
+//! Converts the free-form notes of record versions 1 and 2 into typed events, and back.
 //!
-//! Older releases parse these notes, and the audit log has this wording in every version, so it must
-//! never change. This is the only module that derives a meaning from the text of an event.
+//! The audit log has this wording in every version, and the replay of old entries reads it, so it
+//! must never change. This is the only module that derives a meaning from the text of an event.
 
 use super::condition::{ConditionKind, ConditionNote};
 use super::typed::{HandoverCause, TypedEvent};

@@ -1,18 +1,12 @@
 //! The events that agents propose and that later decisions depend on.
 //!
-//! Record version 3 stores them with their fields. Before that they are stored as
-//! notes, and [`EventKind::typed`] returns both forms alike.
+//! Old data has them as notes, which [`EventKind::typed`] converts.
 
 use super::condition::{ConditionKind, ConditionNote};
 use super::{EventKind, older_notes};
-use crate::base::version::RecordVersion;
-use crate::state::command::Command;
 use crate::state::restarts::RestartStep;
-use crate::state::{Facts, stored_text};
+use crate::state::stored_text;
 use serde::Serialize;
-
-/// The first version with typed events and with [`Facts::expired_changes`].
-pub const FIRST_VERSION: RecordVersion = RecordVersion(3);
 
 /// An event with owned or borrowed texts. No decision may depend on `text`, `reason` or `step`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -39,7 +33,7 @@ pub enum TypedEvent<S = String> {
     Drill {
         step: S,
     },
-    /// A step of a machine's restart. It needs record version 6, like the next.
+    /// A step of a machine's restart.
     Restart {
         node: S,
         step: RestartStep,
@@ -57,7 +51,7 @@ pub enum HandoverCause {
     /// A stop, maintenance or a failback.
     Planned,
     Fault,
-    /// The owner could open no connection. Before record version 5, this is a `Fault`.
+    /// The owner could open no connection.
     Shortage,
 }
 
@@ -162,18 +156,5 @@ impl EventKind {
     /// The event's note, if it begins or ends a condition of this kind.
     pub fn condition(&self, kind: ConditionKind) -> Option<ConditionNote<&str>> {
         ConditionNote::of(self).filter(|note| note.kind == kind)
-    }
-}
-
-impl Facts {
-    /// The command that records the event in the form of the active version.
-    pub fn record(&self, event: TypedEvent) -> Command {
-        if self.active_version >= FIRST_VERSION {
-            return Command::Record(event);
-        }
-        Command::Note {
-            kind: event.kind().to_owned(),
-            text: older_notes::write(&event),
-        }
     }
 }

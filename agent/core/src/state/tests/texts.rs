@@ -70,6 +70,7 @@ fn rule(command: &Command) -> Rule {
         | Command::Rebalance(_)
         | Command::EndRebalance { .. }
         | Command::Activate(_)
+        | Command::Rebase(_)
         | Command::Erase { .. }
         | Command::Restart { .. }
         | Command::CloseDrain { .. }

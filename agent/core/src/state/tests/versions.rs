@@ -101,3 +101,12 @@ fn describe_updates_only_the_agent_fields() {
     assert!(log.apply(describe(7, "9.9", 1, 4)).is_err());
     assert_rejected!(log, describe(1, "9.9", 3, 4), VersionUnsuitable);
 }
+
+#[test]
+fn a_rebase_waits_for_no_member_and_never_lowers_the_version() {
+    let mut log = created();
+    log.ok(Command::Rebase(RecordVersion(7)));
+    assert_eq!(log.state.facts.active_version, RecordVersion(7));
+    let lower = log.apply(Command::Rebase(RecordVersion(6)));
+    assert!(matches!(lower, Err(Rejection::VersionNotHigher { .. })));
+}

@@ -4,7 +4,6 @@
 //! when the password was verified, so a late record cannot give access to a changed or a new user.
 
 use crate::base::time::Timestamp;
-use crate::base::version::RecordVersion;
 use crate::state::Facts;
 use crate::state::command::{CommandResult, Outcome, Rejection};
 use crate::state::events::{EventKind, TrustChange};
@@ -16,8 +15,6 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The first version with sign-in passwords and stored sessions.
-pub const FIRST_VERSION: RecordVersion = RecordVersion(3);
 pub const SESSIONS_PER_USER_MAX: usize = 16;
 pub const SESSIONS_MAX: usize = 512;
 /// An event that is recorded this long after the fact states the actual time.

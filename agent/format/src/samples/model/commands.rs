@@ -320,7 +320,7 @@ pub(in crate::samples) fn commands(at: RecordVersion) -> Vec<(&'static str, Stam
             ));
         }
     }
-    if at >= SurvivorTakeover::FIRST_VERSION {
+    if at >= RecordVersion(4) {
         let takeover = SurvivorTakeover {
             at: NOW,
             from: text("node-1"),
@@ -340,6 +340,9 @@ pub(in crate::samples) fn commands(at: RecordVersion) -> Vec<(&'static str, Stam
         let target = AdminTarget::Node(node);
         commands.push(("restart", Command::Restart { node, step }));
         commands.push(("close-drain", Command::CloseDrain { target, began: NOW }));
+    }
+    if at >= RecordVersion(7) {
+        commands.push(("rebase", Command::Rebase(RecordVersion(7))));
     }
     let stamped = |n: usize, command| StampedCommand {
         at: NOW,

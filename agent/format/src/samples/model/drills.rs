@@ -5,7 +5,7 @@ use ha_core::state::drill_reports::DrillReport;
 use std::collections::VecDeque;
 
 fn report(at: RecordVersion) -> Option<DrillReport> {
-    (at >= DrillReport::FIRST_VERSION).then(|| DrillReport {
+    (at >= RecordVersion(4)).then(|| DrillReport {
         number: 7,
         at: NOW,
         by: "alice".to_owned(),

@@ -2,7 +2,6 @@
 
 use super::*;
 use ha_core::state::events::condition::{ConditionKind, ConditionNote};
-use ha_core::state::events::filter::first_version;
 use ha_core::state::events::typed::{HandoverCause, TypedEvent};
 use ha_core::state::restarts::RestartStep;
 
@@ -135,10 +134,15 @@ pub(super) fn happened() -> Vec<EventKind> {
 fn condition_kinds(at: RecordVersion) -> impl Iterator<Item = ConditionKind> {
     use ConditionKind::{Advisory, Connectivity, Consistency, MaintenanceLock};
     let others = [MaintenanceLock, Connectivity, Consistency, Advisory];
+    let tracked = match at.0 {
+        ..5 => 17,
+        5 => 20,
+        6.. => ConditionKind::TRACKED.len(),
+    };
     ConditionKind::TRACKED
         .into_iter()
+        .take(tracked)
         .chain(others)
-        .filter(move |kind| first_version(kind.word()) <= at)
 }
 
 /// Empty before version 3.

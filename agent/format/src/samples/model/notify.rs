@@ -68,7 +68,7 @@ fn options(n: usize, at: RecordVersion) -> ChannelOptions {
             _ => BTreeMap::new(),
         },
         proxy: (n == 1).then(|| "http://proxy.example.org:3128".to_owned()),
-        test_interval: (n == 0 && at >= ChannelHealth::SINCE).then_some(60 * MINUTE),
+        test_interval: (n == 0 && at >= RecordVersion(4)).then_some(60 * MINUTE),
         proxy_user: (n == 1 && at >= RecordVersion(4)).then(|| "alerts".to_owned()),
         proxy_secret: (n == 1 && at >= RecordVersion(4)).then(|| "proxy".to_owned()),
         framing: match n {
@@ -92,8 +92,8 @@ fn lane(up_to: u64, at: RecordVersion) -> DeliveryCursor {
         }),
         counted_since: NOW,
         counted: 4,
-        alerts: Vec::from_iter((at >= SentAlert::SINCE).then(alert)),
-        health: if at >= ChannelHealth::SINCE {
+        alerts: Vec::from_iter((at >= RecordVersion(5)).then(alert)),
+        health: if at >= RecordVersion(4) {
             ChannelHealth {
                 tested_at: Some(NOW),
                 is_unconfirmed: true,

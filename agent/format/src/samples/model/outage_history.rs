@@ -2,7 +2,7 @@
 
 use super::*;
 use ha_core::state::outage_history::{
-    Evidence, FIRST_VERSION, PLANNED_FROM, Service, ServiceHistory, ServiceState, Span, Timeline,
+    Evidence, Service, ServiceHistory, ServiceState, Span, Timeline,
 };
 
 fn spans(version: RecordVersion) -> Vec<Span> {
@@ -20,7 +20,7 @@ fn spans(version: RecordVersion) -> Vec<Span> {
     ];
     let findings = findings
         .into_iter()
-        .filter(|(_, state)| version >= PLANNED_FROM || !state.is_planned());
+        .filter(|(_, state)| version >= RecordVersion(5) || !state.is_planned());
     let span = |(at, finding)| Span {
         start: Timestamp(at),
         end: Timestamp(at + 1),
@@ -38,10 +38,10 @@ pub(super) fn records(at: RecordVersion) -> BTreeMap<Service, ServiceHistory> {
             kept_from: Timestamp(900),
         },
     };
-    BTreeMap::from_iter((at >= FIRST_VERSION).then(|| (Service::new("licence", true), history)))
+    BTreeMap::from_iter((at >= RecordVersion(4)).then(|| (Service::new("licence", true), history)))
 }
 
 pub(super) fn command(at: RecordVersion) -> Option<(&'static str, Command)> {
     let report = vec![(Service::new("print", false), spans(at))];
-    (at >= FIRST_VERSION).then_some(("record-availability", Command::RecordAvailability(report)))
+    (at >= RecordVersion(4)).then_some(("record-availability", Command::RecordAvailability(report)))
 }

@@ -28,7 +28,7 @@ pub(super) fn records(at: RecordVersion) -> BTreeMap<String, Rebalancing> {
         by: "alice".to_owned(),
         end: Some(RebalanceEnd::Expired),
     };
-    BTreeMap::from_iter((at >= Rebalancing::FIRST_VERSION).then(|| ("devices".to_owned(), record)))
+    BTreeMap::from_iter((at >= RecordVersion(4)).then(|| ("devices".to_owned(), record)))
 }
 
 pub(super) fn commands(at: RecordVersion) -> Vec<(&'static str, Command)> {
@@ -44,5 +44,5 @@ pub(super) fn commands(at: RecordVersion) -> Vec<(&'static str, Command)> {
         )
     });
     let all = [("rebalance", start)].into_iter().chain(ends);
-    all.filter(|_| at >= Rebalancing::FIRST_VERSION).collect()
+    all.filter(|_| at >= RecordVersion(4)).collect()
 }

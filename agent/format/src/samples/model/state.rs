@@ -43,7 +43,7 @@ pub(in crate::samples) fn state(at: RecordVersion) -> ClusterState {
         drill_reports: super::drills::records(at).into(),
         timing_change: super::timing::change(at),
         availability: super::outage_history::records(at).into(),
-        restarts: BTreeMap::from_iter((at >= Restart::FIRST_VERSION).then_some((
+        restarts: BTreeMap::from_iter((at >= RecordVersion(6)).then_some((
             node(2),
             Restart {
                 since: NOW,

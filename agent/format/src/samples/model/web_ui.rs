@@ -2,7 +2,7 @@
 
 use super::*;
 use ha_core::base::network::Network;
-use ha_core::state::web_ui::{FIRST_VERSION, WebAuthority, WebCertificate, WebUiState};
+use ha_core::state::web_ui::{WebAuthority, WebCertificate, WebUiState};
 
 pub(super) fn state(at: RecordVersion) -> Option<Arc<WebUiState>> {
     let names = vec!["print.example.com".to_owned()];
@@ -26,5 +26,5 @@ pub(super) fn state(at: RecordVersion) -> Option<Arc<WebUiState>> {
             expires: NOW,
         },
     };
-    (at >= FIRST_VERSION).then(|| Arc::new(web))
+    (at >= RecordVersion(3)).then(|| Arc::new(web))
 }

@@ -11,7 +11,7 @@ use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
 use ha_core::base::version::CURRENT;
 use ha_core::control::carry_over::{
-    CarriedList, FinishEnd, Finishing, LIST_WAIT, ListReply, SINCE, list_interval,
+    CarriedList, FinishEnd, Finishing, LIST_WAIT, ListReply, list_interval,
 };
 use ha_core::control::controller::Event;
 use ha_core::routing::view::View;
@@ -165,7 +165,7 @@ impl<R: Runtime> Task<'_, R> {
             } else {
                 0
             };
-            if list.term > 0 && self.consensus.facts().active_version >= SINCE {
+            if list.term > 0 {
                 self.send(&list);
             }
             let mut due = self.env.clock.sleep(list_interval(list.connections.len()));
@@ -280,7 +280,7 @@ impl<R: Runtime> Task<'_, R> {
     }
 
     fn send(&mut self, list: &CarriedList) {
-        let Ok(body) = ha_format::encode(SINCE, list) else {
+        let Ok(body) = ha_format::encode(CURRENT.min, list) else {
             return;
         };
         let facts = self.consensus.facts();

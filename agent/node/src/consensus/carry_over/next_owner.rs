@@ -10,7 +10,7 @@ use ha_core::base::time::{Instant, Timestamp};
 use ha_core::base::version::CURRENT;
 use ha_core::control::carry_over::{
     CARRIED_MAX, CarriedList, LIST_WAIT, LIST_WAIT_AFTER_START, Ledger, ListReply,
-    PassedConnections, SINCE, SessionOrder, check_cluster, list_interval,
+    PassedConnections, SessionOrder, check_cluster, list_interval,
 };
 use ha_core::control::tickle::ClientConnection;
 use ha_core::model::Protocol;
@@ -148,7 +148,7 @@ impl NextOwner {
             reply.dead.clone_from(&lock(&self.dead));
             self.changed.notify_one();
         }
-        Ok(ha_format::encode(SINCE, &reply)?)
+        Ok(ha_format::encode(CURRENT.min, &reply)?)
     }
 
     /// Runs until the process exits.

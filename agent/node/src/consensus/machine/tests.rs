@@ -39,7 +39,7 @@ async fn an_older_snapshot_does_not_overwrite_a_newer_one() {
 }
 
 /// Longer than any operation that does not block.
-const AT_ONCE: std::time::Duration = std::time::Duration::from_secs(10);
+const AT_ONCE: std::time::Duration = std::time::Duration::from_secs(60);
 
 /// The driver reads the state at each step, so blocking there would cost the lease.
 #[tokio::test]

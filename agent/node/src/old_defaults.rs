@@ -1,0 +1,145 @@
+//! Gives today's defaults to the configurations that older releases stored.
+//!
+//! Release 0.2.0 stored 30 s where the file set no `client_fin_timeout` or `server_fin_timeout`.
+//! Before record version 5, a missing `on_down` was stored as `"purge"`. The file's text is stored
+//! too, and tells such a default from an explicit value.
+//!
+//! active version | the replicated state | what readers get
+//! ---|---|---
+//! below 7 | as the older release stored it, so that all nodes agree | a converted copy, from [`Cache`]
+//! 7 or later | converted by the log entry that raised the version | that state
+//!
+//! The conversion is part of the record format, so its results must not change.
+
+use ha_core::base::version::RecordVersion;
+use ha_core::model::{ClusterConfig, FIN_TIMEOUT, OnDown};
+use ha_core::state::command::{CommandResult, StampedCommand};
+use ha_core::state::{ClusterState, ConfigVersion, Facts};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// From this version on, the replicated state has no old default.
+const CONVERTED_FROM: RecordVersion = RecordVersion(7);
+/// From this version on, a backend without `on_down` lets its jobs finish.
+const FINISH_FROM: RecordVersion = RecordVersion(5);
+/// The former default, and the value by which releases up to 0.7.0 stored an explicit 30 s.
+const OLD_FIN_TIMEOUTS: [Duration; 2] = [Duration::from_secs(30), Duration::new(30, 1)];
+
+/// Applies a log entry. Every replay of a log must use this, and not [`ClusterState::apply`] alone.
+pub fn apply(state: &mut ClusterState, stamped: &StampedCommand) -> CommandResult {
+    let had_old_defaults = state.facts.active_version < CONVERTED_FROM;
+    let result = state.apply(stamped);
+    if had_old_defaults && state.facts.active_version >= CONVERTED_FROM {
+        convert(Arc::make_mut(&mut state.facts));
+    }
+    result
+}
+
+/// A converted configuration as it was in effect at `active`. The audit log describes it so.
+pub fn at_version(version: &ConfigVersion, active: RecordVersion) -> Arc<ClusterConfig> {
+    let mut config = version.config.clone();
+    if active < FINISH_FROM {
+        let file = File::of(&version.text);
+        for (place, backend) in Arc::make_mut(&mut config).backends.iter_mut().enumerate() {
+            if file.omits("backend", place, "on_down") {
+                backend.on_down = OnDown::Purge;
+            }
+        }
+    }
+    config
+}
+
+/// Converts the active configuration and its history. A second conversion changes nothing.
+fn convert(facts: &mut Facts) {
+    if let Some(active) = facts.history.back() {
+        convert_config(&mut facts.config, &active.text);
+    }
+    if facts.history.iter().any(|old| may_be_old(&old.config)) {
+        for old in Arc::make_mut(&mut facts.history) {
+            convert_config(&mut old.config, &old.text);
+        }
+    }
+}
+
+/// Most configurations have none of the old values, and their text is never parsed.
+fn may_be_old(config: &ClusterConfig) -> bool {
+    let clients = config.frontends.iter().map(|f| f.client_fin_timeout);
+    let servers = config.backends.iter().map(|b| b.server_fin_timeout);
+    let mut timeouts = clients.chain(servers);
+    timeouts.any(|timeout| OLD_FIN_TIMEOUTS.contains(&timeout))
+        || config.backends.iter().any(|b| b.on_down == OnDown::Purge)
+}
+
+fn convert_config(config: &mut Arc<ClusterConfig>, text: &str) {
+    if !may_be_old(config) {
+        return;
+    }
+    let file = File::of(text);
+    let config = Arc::make_mut(config);
+    for (place, frontend) in config.frontends.iter_mut().enumerate() {
+        let is_default = file.omits("frontend", place, "client_fin_timeout");
+        convert_fin_timeout(&mut frontend.client_fin_timeout, is_default);
+    }
+    for (place, backend) in config.backends.iter_mut().enumerate() {
+        let is_default = file.omits("backend", place, "server_fin_timeout");
+        convert_fin_timeout(&mut backend.server_fin_timeout, is_default);
+        if backend.on_down == OnDown::Purge && file.omits("backend", place, "on_down") {
+            backend.on_down = OnDown::Finish;
+        }
+    }
+}
+
+fn convert_fin_timeout(timeout: &mut Duration, is_default: bool) {
+    if OLD_FIN_TIMEOUTS.contains(timeout) {
+        *timeout = if is_default {
+            FIN_TIMEOUT
+        } else {
+            OLD_FIN_TIMEOUTS[0]
+        };
+    }
+}
+
+/// The text of a stored configuration.
+struct File(toml::Table);
+
+impl File {
+    fn of(text: &str) -> File {
+        File(text.parse().unwrap_or_default())
+    }
+
+    /// False for a table that the text lacks, which therefore keeps its stored values.
+    fn omits(&self, name: &str, place: usize, key: &str) -> bool {
+        let table = self.0.get(name).and_then(|tables| tables.get(place));
+        table.is_some_and(|table| table.get(key).is_none())
+    }
+}
+
+/// Remembers the last conversion, so that each configuration is parsed once and keeps its address.
+#[derive(Default)]
+pub(crate) struct Cache {
+    stored: Arc<Facts>,
+    converted: Arc<Facts>,
+}
+
+impl Cache {
+    /// `facts` with today's defaults.
+    pub(crate) fn converted(&mut self, facts: Arc<Facts>) -> Arc<Facts> {
+        if facts.active_version >= CONVERTED_FROM {
+            return facts;
+        }
+        if !Arc::ptr_eq(&self.stored, &facts) {
+            let mut next = Facts::clone(&facts);
+            if Arc::ptr_eq(&self.stored.config, &facts.config)
+                && Arc::ptr_eq(&self.stored.history, &facts.history)
+            {
+                next.config = self.converted.config.clone();
+                next.history = self.converted.history.clone();
+            } else {
+                convert(&mut next);
+            }
+            self.stored = facts;
+            self.converted = Arc::new(next);
+        }
+        self.converted.clone()
+    }
+}
