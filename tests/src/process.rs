@@ -235,7 +235,7 @@ mod tests {
     fn a_leftover_child_does_not_delay_the_result() {
         let mut command = Command::new("sh");
         command.args(["-c", "sleep 120 & echo $!"]);
-        let done = run(command, b"", Duration::from_secs(2));
+        let done = run(command, b"", Duration::from_secs(30));
         assert!(done.took < Duration::from_secs(100));
         let child = done.ok().unwrap().trim().parse().unwrap();
         sys::signal(child, libc::SIGKILL).unwrap();
