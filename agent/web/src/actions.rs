@@ -359,9 +359,6 @@ impl Action {
     ) -> Result<String, Status> {
         let machine = Machine::find(status, &options.target)
             .ok_or_else(|| Status::not_found("The machine does not exist."))?;
-        if let Some(why) = machine.limitation() {
-            return Err(Status::failed_precondition(why));
-        }
         if let Some(why) = self.refusal(&machine.name, status) {
             return Err(Status::failed_precondition(why));
         }
@@ -546,11 +543,9 @@ fn listed(servers: &[&ServerStatus]) -> String {
 }
 
 fn listed_as(servers: &[&ServerStatus], name: impl Fn(&ServerStatus) -> String) -> String {
-    let names: Vec<String> = servers.iter().take(NAMES_MAX).copied().map(name).collect();
-    match servers.len() {
-        0 => "this node".to_owned(),
-        1..=NAMES_MAX => names.join(", "),
-        all => format!("{} and {} more", names.join(", "), all - NAMES_MAX),
+    match servers {
+        [] => "this node".to_owned(),
+        _ => ha_core::base::text::listed(servers.iter().copied().map(name), NAMES_MAX),
     }
 }
 

@@ -1,9 +1,14 @@
 //! Decodes form bodies and query strings.
 
-/// The maximum size of a request body, in bytes.
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+
+/// The maximum size of a request body, in bytes. It also limits the number of fields.
 pub const BODY_MAX: usize = 64 << 10;
-/// The maximum number of fields in a form. Further fields are ignored.
-const VALUES_MAX: usize = 64;
+const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'_')
+    .remove(b'~');
 
 /// Form fields in their original order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -12,12 +17,11 @@ pub struct Form(Vec<(String, String)>);
 impl Form {
     /// Parses `a=1&b=2`. Invalid UTF-8 becomes replacement characters.
     pub fn read(text: &str) -> Form {
-        let pairs = text.split('&').filter(|pair| !pair.is_empty());
-        let read = |pair: &str| {
-            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-            (decoded(name, true), decoded(value, true))
-        };
-        Form(pairs.take(VALUES_MAX).map(read).collect())
+        Form(
+            form_urlencoded::parse(text.as_bytes())
+                .into_owned()
+                .collect(),
+        )
     }
 
     /// Returns the first value of a field without surrounding spaces, or an empty string.
@@ -42,40 +46,18 @@ impl Form {
     }
 
     pub fn remove(&mut self, name: &str) {
-        self.0.retain(|(n, _)| n != name);
+        self.retain(|other| other != name);
     }
-}
 
-/// Percent-decodes `text`. With `plus`, a `+` is a space, as in forms.
-pub fn decoded(text: &str, plus: bool) -> String {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.as_bytes();
-    while let Some((first, others)) = rest.split_first() {
-        rest = others;
-        let digit = |n: usize| char::from(*others.get(n)?).to_digit(16);
-        match (first, digit(0), digit(1)) {
-            (b'%', Some(high), Some(low)) => {
-                bytes.push((high << 4 | low) as u8);
-                rest = &others[2..];
-            }
-            (b'+', ..) if plus => bytes.push(b' '),
-            _ => bytes.push(*first),
-        }
+    /// Keeps the fields whose names `is_wanted` accepts.
+    pub fn retain(&mut self, is_wanted: impl Fn(&str) -> bool) {
+        self.0.retain(|(name, _)| is_wanted(name));
     }
-    String::from_utf8_lossy(&bytes).into_owned()
 }
 
 /// Percent-encodes everything except letters, digits and `-._~`.
 pub fn encoded(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            out.push(char::from(byte));
-        } else {
-            out.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    out
+    utf8_percent_encode(text, RESERVED).to_string()
 }
 
 #[cfg(test)]
@@ -89,10 +71,17 @@ mod tests {
         assert_eq!(form.get("target"), "a/b");
         assert_eq!(form.get("broken"), "%zz%4");
         assert_eq!((form.get("then"), form.get("nothing")), ("", ""));
-        assert_eq!(Form::read(&"a&".repeat(1000)).0.len(), VALUES_MAX);
-        for text in ["a/b", "Zürich & 100 %", "..%2f", "\u{202e}"] {
-            assert_eq!(decoded(&encoded(text), false), text);
+        for text in ["a/b", "Zürich & 100 %", "..%2f", "1+1", "\u{202e}"] {
+            assert_eq!(Form::read(&format!("a={}", encoded(text))).get("a"), text);
         }
-        assert!(decoded("%ff%fe", false).contains('\u{fffd}'));
+        assert_eq!(encoded("a-b.c_d~ /"), "a-b.c_d~%20%2F");
+        assert!(Form::read("a=%ff%fe").get("a").contains('\u{fffd}'));
+    }
+
+    #[test]
+    fn the_last_of_many_fields_is_read() {
+        let form = Form::read(&("s=a&".repeat(1000) + "token=secret"));
+        assert_eq!(form.get("token"), "secret");
+        assert_eq!(form.iter().count(), 1001);
     }
 }

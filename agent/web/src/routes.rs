@@ -1,13 +1,13 @@
 //! The routes of the web UI and the role that each requires. The agent authorises each API request
 //! again.
 
-use crate::form::decoded;
 use crate::request::PageRequest;
 use crate::response::HttpResponse;
 use crate::screen::ScreenKind;
 use futures_util::future::BoxFuture;
 use ha_core::state::trust::Access;
 use http::Method;
+use percent_encoding::percent_decode_str;
 use tonic::Status;
 
 type PageHandler = for<'a> fn(&'a PageRequest<'a>) -> BoxFuture<'a, Result<HttpResponse, Status>>;
@@ -65,13 +65,6 @@ pub const TABLE: &[(&str, &str, Handler, Option<Access>)] = &[
         "GET",
         "/statistics",
         Handler::Screen(ScreenKind::Statistics),
-        VIEWER,
-    ),
-    // Earlier releases list the nodes on a page of their own.
-    (
-        "GET",
-        "/nodes",
-        Handler::Screen(ScreenKind::Services),
         VIEWER,
     ),
     ("GET", "/summary", page!(summary::show), VIEWER),
@@ -246,7 +239,9 @@ fn matched(pattern: &str, path: &str) -> Option<Vec<String>> {
     let mut parts = Vec::new();
     for (wanted, found) in pattern.split('/').zip(path.split('/')) {
         match wanted {
-            "*" if !found.is_empty() => parts.push(decoded(found, false)),
+            "*" if !found.is_empty() => {
+                parts.push(percent_decode_str(found).decode_utf8_lossy().into_owned())
+            }
             _ if wanted == found => {}
             _ => return None,
         }

@@ -67,21 +67,13 @@ pub struct Rendered {
 
 impl Screen {
     pub fn new(kind: ScreenKind, name: String, query: &Form) -> Screen {
-        let mut filter = Filter::of(query);
-        // Bookmarks from 0.3.0 filter HAProxy's table at `/`.
-        let is_bookmark = kind == ScreenKind::Services && !filter.is_empty();
-        filter.is_haproxy_view |= is_bookmark;
         let range = Range::ALL
             .into_iter()
             .find(|r| r.word() == query.get("range"));
         Screen {
-            kind: if is_bookmark {
-                ScreenKind::Statistics
-            } else {
-                kind
-            },
+            kind,
             name,
-            filter,
+            filter: Filter::of(query),
             range,
             zone: ha_config::zone::named(query.get("zone")).unwrap_or(TimeZone::UTC),
         }

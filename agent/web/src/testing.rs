@@ -118,6 +118,7 @@ pub fn lose_quorum(status: &mut StatusReply) {
         text: status.cut_off.clone(),
         ..Condition::default()
     }];
+    status.problems = vec![Problem::of(status.conditions[0].clone())];
 }
 
 /// Adds a witness and `servers` servers in backends of fifty, covering every state.

@@ -6,37 +6,17 @@ use ha_proto::Verdict;
 use ha_proto::control as pb;
 use std::collections::BTreeMap;
 
-/// Metrics that are also exported under their original name, for existing dashboards and alerts.
-const ALIASES: [(&str, &str); 4] = [
-    ("failure_tolerance", "deaths_endured"),
-    ("vip_owner", "holder"),
-    ("quorum_lost", "cut_off"),
-    ("sticky_sessions", "bindings"),
-];
-
 /// Writes the metrics derived from the status. Every node reports on all nodes, so samples have a
 /// `node` label.
 pub(super) fn cluster(metrics: &mut Metrics<'_>, status: &pb::StatusReply) {
     if !metrics.wants("agent") {
         return;
     }
-    let status = &status.clone().observed();
-    samples(status, |name, help, labels, value| {
+    let s = &status.clone().observed();
+    let mut one = |name: &str, help: &str, labels: &[(&str, &str)], value: f64| {
         metrics.sample(&format!("ha_agent_{name}"), help, labels, value);
-    });
-    // A second pass, because the samples of one metric must be consecutive.
-    samples(status, |name, _, labels, value| {
-        if let Some((_, old)) = ALIASES.iter().find(|(new, _)| *new == name) {
-            let help = format!("Alias of ha_agent_{name}.");
-            metrics.sample(&format!("ha_agent_{old}"), &help, labels, value);
-        }
-    });
-}
-
-/// Calls `one` with the name, help text, labels and value of each sample.
-fn samples(status: &pb::StatusReply, mut one: impl FnMut(&str, &str, &[(&str, &str)], f64)) {
+    };
     let is = |yes: bool| f64::from(u8::from(yes));
-    let s = status;
     one(
         "build_info",
         "Version of the responding agent. Always 1.",
@@ -375,6 +355,11 @@ mod tests {
         let status = pb::StatusReply {
             leader: "node-1".into(),
             lease_left_ms: 230,
+            bindings: 7,
+            endures: Some(pb::Endurance {
+                deaths: 2,
+                ..pb::Endurance::default()
+            }),
             nodes: vec![node("node-1", "leader"), node("node-2", "unreachable")],
             virtual_ips: vec![pb::VirtualIpStatus {
                 name: "print".into(),
@@ -390,10 +375,12 @@ mod tests {
         for line in [
             "ha_agent_leader{node=\"node-1\"} 1",
             "ha_agent_leader{node=\"node-2\"} 0",
-            "ha_agent_holder{vip=\"print\",node=\"node-1\"} 1",
+            "ha_agent_vip_owner{vip=\"print\",node=\"node-1\"} 1",
             "ha_agent_node_reachable{node=\"node-2\"} 0",
             "ha_agent_lease_remaining_seconds 0.23",
-            "ha_agent_cut_off 0",
+            "ha_agent_quorum_lost 0",
+            "ha_agent_sticky_sessions 7",
+            "ha_agent_failure_tolerance 2",
         ] {
             assert!(text.lines().any(|l| l == line), "{line}:\n{text}");
         }
@@ -412,64 +399,17 @@ mod tests {
         };
         let mut status = crate::testing::cluster();
         assert_lines(&status, &["ha_agent_health_state 0"]);
-        status.warnings.push("a disk is slow".into());
+        status.advisories.push("a disk is slow".into());
         assert_lines(&status, &["ha_agent_health_state 1"]);
         crate::testing::lose_quorum(&mut status);
         let lines = [
             "ha_agent_health_state 2",
+            "ha_agent_quorum_lost 1",
             "ha_agent_condition{kind=\"quorum-lost\",severity=\"critical\"} 1",
-            "ha_agent_holder{vip=\"print\",node=\"node-1\"} 0",
             "ha_agent_vip_owner{vip=\"print\",node=\"node-1\"} 0",
             "ha_agent_leader{node=\"node-1\"} 0",
         ];
         assert_lines(&status, &lines);
-    }
-
-    #[test]
-    fn renamed_metrics_are_exported_under_both_names() {
-        let node = |name: &str| pb::NodeStatus {
-            name: name.into(),
-            ..pb::NodeStatus::default()
-        };
-        let mut status = pb::StatusReply {
-            nodes: vec![node("a"), node("b")],
-            virtual_ips: vec![pb::VirtualIpStatus {
-                name: "print".into(),
-                holder: "b".into(),
-                ..pb::VirtualIpStatus::default()
-            }],
-            bindings: 7,
-            endures: Some(pb::Endurance {
-                deaths: 2,
-                ..pb::Endurance::default()
-            }),
-            ..pb::StatusReply::default()
-        };
-        for (names, sample) in [
-            (["failure_tolerance", "deaths_endured"], " 2"),
-            (["vip_owner", "holder"], "{vip=\"print\",node=\"a\"} 0"),
-            (["vip_owner", "holder"], "{vip=\"print\",node=\"b\"} 1"),
-            (["quorum_lost", "cut_off"], " 1"),
-            (["sticky_sessions", "bindings"], " 7"),
-        ] {
-            status.cut_off = match names[0] {
-                "quorum_lost" => "no quorum".into(),
-                _ => String::new(),
-            };
-            let filter = Filter::default();
-            let mut metrics = Metrics::new(&filter);
-            cluster(&mut metrics, &status);
-            let text = metrics.finish();
-            for name in names {
-                for line in [
-                    format!("ha_agent_{name}{sample}"),
-                    format!("# TYPE ha_agent_{name} gauge"),
-                ] {
-                    let count = text.lines().filter(|l| *l == line).count();
-                    assert_eq!(count, 1, "{line}:\n{text}");
-                }
-            }
-        }
     }
 
     #[test]

@@ -6,7 +6,6 @@ use crate::Client;
 use ha_proto::control as pb;
 use http::header::{CACHE_CONTROL, LOCATION};
 use http::{HeaderValue, Response, StatusCode};
-use percent_encoding::percent_decode_str;
 use tonic::{Code, Status};
 
 /// The maximum number of servers per submission.
@@ -23,11 +22,8 @@ struct Form {
 impl Form {
     fn read(body: &str) -> Form {
         let mut form = Form::default();
-        for part in body.split('&') {
-            let (name, value) = part.split_once('=').unwrap_or((part, ""));
-            let value = value.replace('+', " ");
-            let value = percent_decode_str(&value).decode_utf8_lossy().into_owned();
-            match name {
+        for (name, value) in form_urlencoded::parse(body.as_bytes()).into_owned() {
+            match name.as_str() {
                 "b" => form.backend = value,
                 "action" => form.action = value,
                 "s" => form.servers.push(value),

@@ -24,18 +24,18 @@ impl Filter {
     pub(super) fn read(target: &str) -> Filter {
         let query = target.split_once('?').map_or("", |(_, query)| query);
         let mut filter = Filter::default();
-        for part in query.split('&') {
-            match part.split_once('=') {
-                Some(("scope", "*")) => filter.scopes = None,
-                Some(("scope", scope)) => {
+        for (name, value) in form_urlencoded::parse(query.as_bytes()) {
+            match (&*name, &*value) {
+                ("scope", "*") => filter.scopes = None,
+                ("scope", scope) => {
                     let scopes = filter.scopes.get_or_insert_default();
                     scopes.extend((!scope.is_empty()).then(|| scope.to_owned()));
                 }
-                Some(("metrics", names)) => {
+                ("metrics", names) => {
                     let names = names.split(',').filter(|name| !name.is_empty());
                     filter.names.extend(names.map(str::to_owned));
                 }
-                _ => filter.no_maint |= part == "no-maint",
+                _ => filter.no_maint |= name == "no-maint",
             }
         }
         filter

@@ -168,9 +168,7 @@ type LinkLabels = BTreeMap<&'static str, BTreeSet<String>>;
 
 fn link_labels(manual: Manual) -> LinkLabels {
     let mut labels = LinkLabels::new();
-    // The link on a moved page says nothing about its target.
-    let pages = manual.pages.iter().filter(|(.., text)| !text.is_empty());
-    for link in pages.flat_map(|(_, html, _)| links(html)) {
+    for link in manual.pages.iter().flat_map(|(_, html, _)| links(html)) {
         let target = link.url.split('#').next().unwrap_or_default();
         let label = link.label.to_ascii_lowercase();
         labels.entry(target).or_default().insert(label);

@@ -15,7 +15,7 @@ const PAGE_SIZE: usize = 100;
 const LINE_MAX: usize = 64 << 10;
 
 pub async fn show(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
-    // Entries from before record version 3 can contain credentials.
+    // Old lines can contain credentials, and the log is never rewritten.
     if request.caller.is_anonymous {
         return Err(Status::permission_denied(
             "Only a user who has signed in may read the audit log.",

@@ -122,14 +122,8 @@ async fn fetch(request: &PageRequest<'_>, mut search: Search) -> Result<Search, 
             offset: devices::offset(request.form),
             limit: devices::PAGE_SIZE,
         };
-        match api.devices(list).await {
-            // An older leader can only list the open sessions.
-            Err(error) if error.code() == Code::Unimplemented => {}
-            reply => {
-                search.devices = Some(reply?.into_inner());
-                return Ok(search);
-            }
-        }
+        search.devices = Some(api.devices(list).await?.into_inner());
+        return Ok(search);
     }
     let open = SessionsRequest {
         client: client.clone(),
@@ -137,9 +131,6 @@ async fn fetch(request: &PageRequest<'_>, mut search: Search) -> Result<Search, 
         ..SessionsRequest::default()
     };
     search.open = api.sessions(open).await?.into_inner();
-    if client.is_empty() {
-        return Ok(search);
-    }
     search.assigned = Some(
         api.whereis(WhereisRequest {
             client: client.clone(),

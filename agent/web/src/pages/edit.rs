@@ -10,9 +10,9 @@ use crate::form::{Form, encoded};
 use crate::live::is_access_denied;
 use crate::offload::offload;
 use crate::request::PageRequest;
-use crate::response::{self, HttpResponse, local_path, status_of};
+use crate::response::{self, HttpResponse, status_of};
 use crate::view::directory::{TEST_PASSWORD, test_result};
-use crate::view::edit::{EditPage, ORIGIN, Review, applied_url};
+use crate::view::edit::{EditPage, ORIGIN, Review};
 use crate::view::fields::FieldError;
 use crate::view::{templates, timing};
 use ha_config_edit::{
@@ -28,9 +28,6 @@ use std::sync::Arc;
 use tonic::{Code, Status};
 
 pub async fn show(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
-    if request.parts[0] == "applied" {
-        return confirmation(request);
-    }
     if request.parts[0] == "text" {
         return text::show(request).await;
     }
@@ -56,14 +53,6 @@ pub async fn show(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
         true => edit.proceed(base).await,
         false => Ok(edit.form(StatusCode::OK, &base, &[])),
     }
-}
-
-/// Serves the URL at which earlier releases confirm a change.
-fn confirmation(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
-    let version = request.form.get("version").parse::<u64>();
-    let version = version.map_err(|_| Status::not_found("This page does not exist."))?;
-    let origin = local_path(request.form.get("from"));
-    Ok(response::see_other(&applied_url(origin, version)))
 }
 
 pub async fn submit(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
@@ -176,8 +165,7 @@ impl<'a> Edit<'a> {
                 .into_iter()
                 .map(|s| [s.backend, s.server, s.node]),
         )
-        .with_labels(labels)
-        .at_version(status.active_version);
+        .with_labels(labels);
         let job = self.job.clone();
         let read = move || match job.form(&active.text, &members) {
             Ok(form) => Ok(Arc::new(Base {
@@ -234,11 +222,6 @@ impl<'a> Edit<'a> {
     fn values(&self, form: &EditForm) -> Result<Values, Vec<EditError>> {
         let (mut values, mut lost) = (Values::new(), Vec::new());
         for field in &form.fields {
-            // The form of an older node lacks the warm-up, which must then keep its value.
-            let is_sent = self.state.iter().any(|(name, _)| name == field.name);
-            if field.input == Input::Delay && !is_sent {
-                continue;
-            }
             let value = match self.state.get(held::field(field.name)) {
                 key if field.input == Input::Secret && !key.is_empty() => {
                     held::get(self.request, key)

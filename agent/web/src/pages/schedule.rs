@@ -105,11 +105,7 @@ fn read(form: &Form, now_ms: u64) -> Result<PlanRequest, FieldError> {
 
 fn machine<'a>(request: &PageRequest<'_>, status: &'a StatusReply) -> Result<Machine<'a>, Status> {
     let target = request.parts.concat();
-    let machine = Machine::find(status, &target).ok_or_else(|| unknown(&target))?;
-    match machine.limitation() {
-        Some(why) => Err(Status::failed_precondition(why)),
-        None => Ok(machine),
-    }
+    Machine::find(status, &target).ok_or_else(|| unknown(&target))
 }
 
 fn page(

@@ -8,8 +8,8 @@ use std::net::SocketAddr;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpStream;
 
-/// Long enough for a response on a busy machine.
-const WITHIN: Duration = Duration::from_secs(20);
+/// Ends a test that hangs.
+const WITHIN: Duration = Duration::from_secs(60);
 
 async fn start(
     secure: Option<TlsHandshake>,

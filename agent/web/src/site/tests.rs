@@ -26,7 +26,6 @@ const CELLS: &str = "
     GET /live                                            ?++++
     GET /summary                                         ?++++
     GET /statistics                                      ?++++
-    GET /nodes                                           ?++++
     GET /servers/ts/primary-1                            ?++++
     GET /nodes/node-1                                    ?++++
     GET /clients?client=10.0.7.21                        ?++++
@@ -369,7 +368,22 @@ async fn serve_mock_cluster() {
 }
 
 #[tokio::test]
-async fn a_thousand_servers_are_drawn_quickly() {
+async fn a_thousand_servers_need_no_more_calls_than_fifty() {
+    let mut calls = Vec::new();
+    for servers in [50, 1000] {
+        let agent = MockAgent::new();
+        crate::testing::add_servers(&agent, servers);
+        let page = fetch(&Site::new(agent.clone()), "/statistics", &[], port(true)).await;
+        let last = format!("primary-{}", servers - 1);
+        assert!(text_of(page).await.contains(&last));
+        calls.push(agent.calls.lock().unwrap().len());
+    }
+    assert_eq!(calls[0], calls[1]);
+}
+
+#[tokio::test]
+#[ignore = "bounds real time: use tests/run"]
+async fn a_thousand_servers_are_drawn_in_time() {
     let agent = MockAgent::new();
     crate::testing::add_servers(&agent, 1000);
     let site = Site::new(agent);

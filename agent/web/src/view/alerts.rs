@@ -168,8 +168,6 @@ fn selection(channel: &NotifyInfo) -> Markup {
         .find(|(word, _)| *word == channel.severity);
     html! {
         @if let Some((_, words)) = level { (words) }
-        // An older leader reports neither.
-        @else if channel.events.is_empty() { "Unknown" }
         @else { (channel.events.join(", ")) }
         @if !channel.hours.is_empty() { span.line { (channel.hours) "; outages at any time" } }
     }

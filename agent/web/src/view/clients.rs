@@ -62,10 +62,7 @@ pub fn clients(
         }
         @if let Some(search) = search {
             @if let Some(found) = &search.devices { (devices::list(status, fields.values, found)) }
-            @else {
-                @if is_list { p.note { "The list of devices and its filter are available once the VIP owner is upgraded." } }
-                (results(status, entered, search, now_ms))
-            }
+            @else { (results(status, entered, search, now_ms)) }
         }
     };
     page(frame, main)
@@ -100,7 +97,7 @@ fn results(status: &StatusReply, entered: &str, search: &Search, now_ms: u64) ->
     let client = &search.address;
     html! {
         @if let Some(old) = &search.open.may_be_old { p.note.bad { "This page may be out of date: " (super::prose(&old.why)) } }
-        @if typed_client(entered) != *client && !client.is_empty() {
+        @if typed_client(entered) != *client {
             p {
                 (entered) " now has the address " (client) "."
                 @for other in &search.other_addresses {
@@ -124,7 +121,7 @@ fn results(status: &StatusReply, entered: &str, search: &Search, now_ms: u64) ->
                 (connected(status, client, &search.open))
             }
         }
-        @if !client.is_empty() { (history(status, client, search.past.as_ref())) }
+        (history(status, client, search.past.as_ref()))
     }
 }
 

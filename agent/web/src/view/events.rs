@@ -124,7 +124,7 @@ pub fn events_csv(found: &[EventRecord]) -> String {
     for e in found {
         let (at, kind) = (utc(e.at_ms), label(&e.kind));
         let cells: [&str; 5] = [at.trim_end_matches('Z'), badge(e).1, &kind, &e.text, &e.by];
-        file += &cells.map(ha_admin_client::csv::field).join(",");
+        file += &ha_admin_client::csv::quoted(&cells);
         file += "\r\n";
     }
     file

@@ -264,8 +264,7 @@ impl<'a> Row<'a> {
 
     fn actions(&self, scene: &Scene<'_>) -> Markup {
         let machine = &self.machine;
-        let is_known = self.node.is_some() || machine.limitation().is_none();
-        let is_out = is_known && !machine.return_requests().is_empty();
+        let is_out = !machine.return_requests().is_empty();
         let draining = machine
             .servers
             .iter()

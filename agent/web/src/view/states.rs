@@ -78,7 +78,7 @@ pub fn of_server(snapshot: &Snapshot, server: &ServerStatus) -> (State, String) 
     (state.into(), reasons.join("; "))
 }
 
-/// A survivor stores no failures and an older leader reports none, but both have statistics.
+/// A survivor stores no failures, but has statistics.
 fn check_failure(snapshot: &Snapshot, server: &ServerStatus) -> String {
     if !server.check_failure.is_empty() {
         return server.check_failure.clone();
@@ -158,15 +158,20 @@ mod tests {
     }
 
     #[test]
-    fn a_returning_server_is_failing_only_after_a_failed_check() {
-        for (check, word) in [("INI", "Up"), ("L7OK/200", "Up"), ("L4CON", "Failing")] {
+    fn a_changing_server_is_failing_only_if_the_leader_says_so() {
+        for (usability, word) in [("serving", "Up"), ("failing", "Failing")] {
             let server = ServerStatus {
                 status: "UP 1/3".into(),
-                check: check.into(),
+                usability: usability.into(),
                 ..ServerStatus::default()
             };
             assert_eq!(server_badge(&StatusReply::default(), &server).1, word);
         }
+    }
+
+    /// The leader's `usability`, where the status alone does not imply it.
+    fn usability_of(status: &str) -> String {
+        if status == "UP 2/3" { "failing" } else { "" }.to_owned()
     }
 
     #[test]
@@ -189,6 +194,7 @@ mod tests {
         ] {
             let server = ServerStatus {
                 status: status.into(),
+                usability: usability_of(status),
                 check_failure: "tcp 5555: connection timed out".into(),
                 ..ServerStatus::default()
             };
@@ -200,9 +206,9 @@ mod tests {
     #[test]
     fn the_badge_is_right_for_every_state() {
         ha_test_support::states::check("servers", "badge", |row| {
-            of_server(&Snapshot::default(), &ha_test_support::server_of!(row))
-                .0
-                .1
+            let mut server = ha_test_support::server_of!(row);
+            server.usability = usability_of(&server.status);
+            of_server(&Snapshot::default(), &server).0.1
         });
         for row in ha_test_support::states::rows("servers") {
             let mut server = ha_test_support::server_of!(row);

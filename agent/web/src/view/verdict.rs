@@ -11,8 +11,6 @@ use maud::{Markup, html};
 const SHOWN_MAX: usize = 3;
 /// The number of services whose state the banner shows in an outage.
 const SERVICES_MAX: usize = 6;
-/// Stands in for `election_ms`, which an agent before 0.5 does not report.
-const ELECTION_MS: u64 = 4000;
 const JUST_FAILED: &str = "A service has just failed";
 
 /// The banner in one or two words, for the header of every page.
@@ -34,11 +32,8 @@ fn has_failed_service(status: &StatusReply) -> bool {
 
 /// Shortly after its last contact, a node cannot tell a failover from a loss of quorum.
 fn may_be_electing(status: &StatusReply, now_ms: u64) -> bool {
-    let election_ms = match status.election_ms {
-        0 => ELECTION_MS,
-        reported => reported,
-    };
-    status.cut_off_since_ms > 0 && now_ms.saturating_sub(status.cut_off_since_ms) < election_ms
+    status.cut_off_since_ms > 0
+        && now_ms.saturating_sub(status.cut_off_since_ms) < status.election_ms
 }
 
 pub fn verdict(status: &StatusReply, offers: &[NodeOffers], now_ms: u64, is_admin: bool) -> Markup {
@@ -199,7 +194,6 @@ mod tests {
             ..Problem::default()
         };
         let mut status = cluster();
-        status.reports_problems = true;
         status.problems = ["a", "b", "c", "d", Problem::ALERTS_HELD]
             .map(problem)
             .into();
@@ -212,7 +206,6 @@ mod tests {
     #[test]
     fn a_card_says_when_its_problem_began() {
         let mut status = cluster();
-        status.reports_problems = true;
         status.problems = vec![Problem {
             since_ms: 134 * 60_000,
             ..Problem::default()
@@ -252,10 +245,12 @@ mod tests {
             s.frontends[0].status = "NO SERVER".into();
         });
         says("critical", "service best is not available", |s| {
-            critical(s, "backend-down", "best")
+            critical(s, "backend-down", "best");
+            s.frontends[1].availability = "no-server".into();
         });
         says("critical", "service auth is not available", |s| {
-            critical(s, "port-down", "auth:9100")
+            critical(s, "port-down", "auth:9100");
+            s.frontends[0].availability = "port-down".into();
         });
         says("critical", "no service is available", |s| {
             critical(s, "vip-down", "")
@@ -279,8 +274,6 @@ mod tests {
         lose_quorum(&mut status);
         status.cut_off_since_ms = 1000;
         for (election_ms, now_ms, words) in [
-            (0, 2600, "waiting for a failover"),
-            (0, 5000, "probably down"),
             (6000, 5000, "waiting for a failover"),
             (2600, 3600, "probably down"),
         ] {
@@ -295,6 +288,7 @@ mod tests {
         let mut status = cluster();
         lose_quorum(&mut status);
         status.conditions[0].text += ". node-2 does not serve the virtual IP";
+        status.problems = vec![Problem::of(status.conditions[0].clone())];
         let html = verdict(&status.observed(), &[], u64::MAX, false).into_string();
         assert_eq!(
             html.matches("<code>ha-agent recover --help</code>").count(),

@@ -1,13 +1,14 @@
 //! HAProxy's statistics page, with the text and layout that users and scrapers expect.
+//!
+//! Some scrapers read the page line by line, so the markup has explicit line ends.
 
-mod html;
 mod table;
 
 use super::RequestContext;
 use super::info::{self, Process};
 use super::rows::Row;
 use super::target::{self, Statistics};
-use html::Html;
+use maud::{DOCTYPE, Markup, PreEscaped, html};
 
 /// The refresh interval, in seconds.
 pub(super) const REFRESH_S: u32 = 10;
@@ -63,54 +64,44 @@ pub(super) fn page(
     request: &Statistics,
     context: &RequestContext<'_>,
 ) -> String {
-    let mut h = Html::default();
-    h.raw("<!DOCTYPE html>\n<html lang=\"en\"><head><title>Statistics Report for HAProxy on ");
-    h.text(&process.node)
-        .raw("</title>\n<meta charset=\"utf-8\">\n");
-    h.raw(
-        "<meta name=\"viewport\" content=\"width=device-width\">\n<link rel=\"stylesheet\" href=\"",
-    );
-    h.text(target::STYLE).raw("\">\n</head>\n<body>");
-    // Monitoring tools read the version up to the comma.
-    h.raw("<h1>HAProxy version ").text(info::version());
-    h.raw(", released ").text(info::RELEASE_DATE).raw("</h1>\n");
-    h.raw("<h2>Statistics Report for pid ").text(process.pid);
-    h.raw(" on ").text(&process.node).raw("</h2>\n<hr>\n");
-    h.raw("<h3>&gt; General process information</h3>\n<div class=\"info\"><div>");
-    general(&mut h, process);
-    h.raw("</div>\n<div>");
-    legend(&mut h);
-    h.raw("</div>\n<div>");
-    options(&mut h, request);
-    h.raw("</div></div>\n");
-    outcome(&mut h, request);
-    table::proxies(&mut h, rows, context.token);
-    h.raw("</body></html>\n");
-    h.finish()
+    let page = html! {
+        (DOCTYPE) "\n"
+        html lang="en" {
+            head {
+                title { "Statistics Report for HAProxy on " (process.node) } "\n"
+                meta charset="utf-8"; "\n"
+                meta name="viewport" content="width=device-width"; "\n"
+                link rel="stylesheet" href=(target::STYLE); "\n"
+            } "\n"
+            body {
+                // Monitoring tools read the version up to the comma.
+                h1 { "HAProxy version " (info::version()) ", released " (info::RELEASE_DATE) } "\n"
+                h2 { "Statistics Report for pid " (process.pid) " on " (process.node) } "\n"
+                hr; "\n"
+                h3 { "> General process information" } "\n"
+                div.info { div { (general(process)) } "\n" div { (legend()) } "\n" div { (options(request)) } } "\n"
+                (outcome(request))
+                (table::proxies(rows, context.token))
+            }
+        } "\n"
+    };
+    page.into_string()
 }
 
-fn general(h: &mut Html, p: &Process) {
-    h.raw("<p><b>pid = </b> ").text(p.pid);
-    h.raw(" (process #1, nbproc = 1, nbthread = ")
-        .text(p.threads);
-    h.raw(")<br>\n<b>uptime = </b> ").text(p.uptime());
-    h.raw("<br>\n<b>system limits:</b> memmax = unlimited; ulimit-n = ")
-        .text(p.files_max);
-    h.raw("<br>\n<b>maxsock = </b> ").text(p.files_max);
-    h.raw("; <b>maxconn = </b> ").text(p.sessions_max);
-    h.raw("; <b>maxpipes = </b> ").text(p.pipes_max);
-    h.raw("<br>\ncurrent conns = ").text(p.sessions);
-    h.raw("; current pipes = ")
-        .text(p.pipes)
-        .raw("/")
-        .text(p.pipes_max);
-    h.raw("; conn rate = ")
-        .text(p.rate)
-        .raw("/sec; bit rate = ");
-    h.text(bit_rate(p.bytes_out_rate.saturating_mul(8)));
-    h.raw("<br>\nRunning tasks: 0/")
-        .text(p.tasks)
-        .raw("; idle = 100 %<br></p>");
+fn general(p: &Process) -> Markup {
+    html! {
+        p {
+            b { "pid = " } " " (p.pid) " (process #1, nbproc = 1, nbthread = " (p.threads) ")" br; "\n"
+            b { "uptime = " } " " (p.uptime()) br; "\n"
+            b { "system limits:" } " memmax = unlimited; ulimit-n = " (p.files_max) br; "\n"
+            b { "maxsock = " } " " (p.files_max) "; "
+            b { "maxconn = " } " " (p.sessions_max) "; "
+            b { "maxpipes = " } " " (p.pipes_max) br; "\n"
+            "current conns = " (p.sessions) "; current pipes = " (p.pipes) "/" (p.pipes_max)
+            "; conn rate = " (p.rate) "/sec; bit rate = " (bit_rate(p.bytes_out_rate.saturating_mul(8))) br; "\n"
+            "Running tasks: 0/" (p.tasks) "; idle = 100 %" br;
+        }
+    }
 }
 
 /// Formats bits per second, such as `133.236 kbps`.
@@ -124,16 +115,14 @@ fn bit_rate(bits: u64) -> String {
     format!("{}.{:03} {unit}", bits / of, bits % of * 1000 / of)
 }
 
-fn legend(h: &mut Html) {
-    h.raw("<ul class=\"legend\">");
-    for (class, words) in LEGEND {
-        h.raw("<li><span class=\"").text(class).raw("\"></span> ");
-        h.text(words).raw("</li>\n");
+fn legend() -> Markup {
+    html! {
+        ul.legend { @for (class, words) in LEGEND { li { span class=(class) {} " " (words) } "\n" } }
+        (PreEscaped("Note: \"NOLB\"/\"DRAIN\" = UP with load-balancing disabled."))
     }
-    h.raw("</ul>Note: \"NOLB\"/\"DRAIN\" = UP with load-balancing disabled.");
 }
 
-fn options(h: &mut Html, request: &Statistics) {
+fn options(request: &Statistics) -> Markup {
     let word = |is: bool, word: &'static str| if is { word } else { "" };
     let (up, still) = (request.selection.up, request.no_refresh);
     let (hides, stands) = (word(up, ";up"), word(still, ";norefresh"));
@@ -147,30 +136,29 @@ fn options(h: &mut Html, request: &Statistics) {
     } else {
         "Disable refresh"
     };
-    h.raw("<b>Display option:</b><ul>\n<li><form method=\"get\"><label>Scope : <input name=\"scope\" size=\"8\" maxlength=\"20\" value=\"");
-    h.text(&request.selection.scope)
-        .raw("\"></label></form></li>\n");
-    for (options, words) in [
+    let links = [
         ([word(!up, ";up"), stands], servers),
         ([hides, word(!still, ";norefresh")], refresh),
         ([hides, stands], "Refresh now"),
         ([";csv", ""], "CSV export"),
         ([";json", ""], "JSON export"),
         ([";json-schema", ""], "JSON schema"),
-    ] {
-        h.raw("<li><a href=\"").text(&request.base);
-        h.raw(options[0]).raw(options[1]);
-        h.raw("\">").raw(words).raw("</a></li>\n");
+    ];
+    html! {
+        b { "Display option:" }
+        ul {
+            "\n" li { form method="get" { label {
+                "Scope : " input name="scope" size="8" maxlength="20" value=(request.selection.scope);
+            } } } "\n"
+            @for (options, words) in links { li { a href={ (request.base) (options.concat()) } { (words) } } "\n" }
+        }
     }
-    h.raw("</ul>");
 }
 
-fn outcome(h: &mut Html, request: &Statistics) {
+fn outcome(request: &Statistics) -> Markup {
     let code = request.outcome.as_deref().unwrap_or("");
-    if let Some((_, class, words)) = OUTCOMES.iter().find(|(known, ..)| *known == code) {
-        h.raw("<p class=\"outcome ").text(class).raw("\">");
-        h.text(words).raw("</p>\n");
-    }
+    let found = OUTCOMES.iter().find(|(known, ..)| *known == code);
+    html! { @if let Some((_, class, words)) = found { p class={ "outcome " (class) } { (words) } "\n" } }
 }
 
 /// Tests the parts of the page that users, Zabbix, netdata and Datadog rely on.

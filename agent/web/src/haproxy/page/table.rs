@@ -2,8 +2,8 @@
 
 use super::super::checks::description;
 use super::super::rows::{Kind, Row};
-use super::html::{Html, human};
 use ha_proto::ServerMode;
+use maud::{Markup, PreEscaped, html};
 
 /// The actions of the admin form.
 const ACTIONS: &[(&str, &str)] = &[
@@ -30,319 +30,195 @@ const GROUPS: &[(u32, &str)] = &[
 
 const HEADINGS: &str = "Cur Max Limit Cur Max Limit Cur Max Limit Total LbTot Last In Out Req Resp Req Conn Resp Retr Redis Status LastChk Wght Act Bck Chk Dwn Dwntme Thrtle";
 
-/// Writes all tables. With a CSRF `token`, each backend gets an admin form.
-pub(super) fn proxies(h: &mut Html, rows: &[Row<'_>], token: Option<&str>) {
-    for proxy in rows.chunk_by(|a, b| a.iid == b.iid && a.proxy == b.proxy) {
-        let Some(first) = proxy.first() else { continue };
-        let token = token.filter(|_| first.kind != Kind::Frontend);
-        if token.is_some() {
-            h.raw("<form method=\"post\">");
-        }
-        head(h, first, token.is_some());
-        for row in proxy {
-            match row.kind {
-                Kind::Frontend => frontend(h, row),
-                Kind::Server => server(h, row, token.is_some()),
-                Kind::Backend => backend(h, row, token.is_some()),
+/// Renders all tables. With a CSRF `token`, each backend gets an admin form.
+pub(super) fn proxies(rows: &[Row<'_>], token: Option<&str>) -> Markup {
+    html! {
+        @for proxy in rows.chunk_by(|a, b| a.iid == b.iid && a.proxy == b.proxy) {
+            @let first = &proxy[0];
+            @if let Some(token) = token.filter(|_| first.kind != Kind::Frontend) {
+                form method="post" { (table(first.proxy, proxy, true)) (actions(first.iid, token)) } "\n"
+            } @else {
+                (table(first.proxy, proxy, false))
             }
         }
-        h.raw("</tbody></table>\n");
-        if let Some(token) = token {
-            actions(h, first.iid, token);
-        }
     }
 }
 
-fn head(h: &mut Html, row: &Row<'_>, forms: bool) {
-    h.raw("<table class=\"tbl\"><caption><a class=\"px\" id=\"")
-        .text(row.proxy);
-    h.raw("\" href=\"#")
-        .text(row.proxy)
-        .raw("\">")
-        .text(row.proxy);
-    h.raw("</a></caption>\n<thead><tr class=\"titre\">");
-    h.raw(if forms { "<th rowspan=\"2\"></th>" } else { "" });
-    h.raw("<th rowspan=\"2\"></th>");
-    for (width, name) in GROUPS {
-        h.raw("<th colspan=\"")
-            .text(width)
-            .raw("\">")
-            .raw(name)
-            .raw("</th>");
+fn table(name: &str, rows: &[Row<'_>], has_form: bool) -> Markup {
+    html! {
+        table.tbl {
+            caption { a class="px" id=(name) href={ "#" (name) } { (name) } } "\n"
+            thead {
+                tr.titre {
+                    @if has_form { th rowspan="2" {} }
+                    th rowspan="2" {}
+                    @for (width, group) in GROUPS { th colspan=(width) { (group) } }
+                } "\n"
+                tr.titre { @for heading in HEADINGS.split(' ') { th { (heading) } } }
+            } "\n"
+            tbody { @for row in rows {
+                @match row.kind {
+                    Kind::Frontend => (frontend(row)),
+                    Kind::Server => (server(row, has_form)),
+                    Kind::Backend => (backend(row, has_form)),
+                } "\n"
+            } }
+        } "\n"
     }
-    h.raw("</tr>\n<tr class=\"titre\">");
-    for name in HEADINGS.split(' ') {
-        h.raw("<th>").raw(name).raw("</th>");
-    }
-    h.raw("</tr></thead>\n<tbody>");
 }
 
-/// Writes the first cells of a row: a checkbox if there is a form, and the name with its anchor.
-fn name(h: &mut Html, class: &str, row: &Row<'_>, boxed: Option<bool>) {
-    h.raw("<tr class=\"").text(class).raw("\">");
-    match boxed {
-        None => {}
-        Some(false) => {
-            h.raw("<td></td>");
-        }
-        Some(true) => {
-            h.raw("<td><input type=\"checkbox\" name=\"s\" value=\"")
-                .text(row.name());
-            h.raw("\" aria-label=\"").text(row.name()).raw("\"></td>");
-        }
-    }
-    let shown = match row.kind {
-        Kind::Frontend => "Frontend",
-        Kind::Backend => "Backend",
-        Kind::Server => row.name(),
-    };
+/// The cell with a row's name and its anchor.
+fn name(row: &Row<'_>, shown: &str, about: &str) -> Markup {
     let anchor = format!("{}/{shown}", row.proxy);
-    h.raw("<td class=\"ac\"><a class=\"lfsb\" id=\"")
-        .text(&anchor)
-        .raw("\" href=\"#");
-    h.text(&anchor).raw("\">");
-    let about = match row.kind {
-        Kind::Frontend => format!(
-            "cap: frontend, mode: {}, id: {}, {}",
-            row.mode, row.iid, row.address
-        ),
-        Kind::Backend => format!("balancing: {}", row.balance),
-        Kind::Server => format!("{}, id: {}", row.address, row.sid()),
+    html! { td.ac { a class="lfsb" id=(anchor) href={ "#" (anchor) } { (tip(html! { (shown) }, &[about])) } } }
+}
+
+/// Content with a tooltip.
+fn tip(shown: Markup, lines: &[&str]) -> Markup {
+    html! { u { (shown) span.tips { @for (n, line) in lines.iter().enumerate() { @if n > 0 { br; } (line) } } } }
+}
+
+/// A number in groups of three digits. CSS separates the groups, so a copy has only digits.
+fn number(n: u64) -> Markup {
+    let digits = n.to_string();
+    let mut groups = digits.as_bytes().rchunks(3).map(String::from_utf8_lossy);
+    let last = groups.next().unwrap_or_default();
+    html! { @for group in groups.rev() { span.rls { (group) } } (last) }
+}
+
+fn numbers(all: &[u64]) -> Markup {
+    html! { @for n in all { td { (number(*n)) } } }
+}
+
+/// Formats a duration in its two largest units, such as `2m3s`.
+fn human(seconds: u64) -> String {
+    let two = |n: u64, unit: &str, m: u64, smaller: &str| match m {
+        0 => format!("{n}{unit}"),
+        _ => format!("{n}{unit}{m}{smaller}"),
     };
-    tip(
-        h,
-        |h| {
-            h.text(shown);
-        },
-        &[(&about, String::new())],
+    match seconds {
+        0..60 => format!("{seconds}s"),
+        60..3600 => two(seconds / 60, "m", seconds % 60, "s"),
+        3600..86_400 => two(seconds / 3600, "h", seconds % 3600 / 60, "m"),
+        _ => two(seconds / 86_400, "d", seconds % 86_400 / 3600, "h"),
+    }
+}
+
+/// The current and the highest number of sessions, and their limit.
+fn sessions(r: &Row<'_>) -> Markup {
+    html! {
+        @if r.sessions_unknown { td { (ha_proto::open_sessions(r.sessions, true)) } }
+        @else { (numbers(&[r.sessions.into()])) }
+        (numbers(&[r.sessions_max.into()]))
+        (limit(if r.sessions_limit == 0 { r.default_limit } else { r.sessions_limit }))
+    }
+}
+
+/// A limit, or `-` if there is none.
+fn limit(n: u32) -> Markup {
+    html! { td { @if n == 0 { "-" } @else { (number(n.into())) } } }
+}
+
+fn frontend(r: &Row<'_>) -> Markup {
+    let about = format!(
+        "cap: frontend, mode: {}, id: {}, {}",
+        r.mode, r.iid, r.address
     );
-    h.raw("</a></td>");
-}
-
-/// Writes content with a tooltip.
-fn tip(h: &mut Html, shown: impl FnOnce(&mut Html), more: &[(&str, String)]) {
-    h.raw("<u>");
-    shown(h);
-    h.raw("<span class=\"tips\">");
-    for (n, (words, value)) in more.iter().enumerate() {
-        h.raw(if n == 0 { "" } else { "<br>" });
-        h.text(words)
-            .raw(if value.is_empty() { "" } else { " " })
-            .text(value);
-    }
-    h.raw("</span></u>");
-}
-
-fn numbers(h: &mut Html, all: &[u64]) {
-    for n in all {
-        h.raw("<td>").number(*n).raw("</td>");
-    }
-}
-
-/// Writes the current and the highest number of sessions.
-fn sessions(h: &mut Html, r: &Row<'_>) {
-    if r.sessions_unknown {
-        let shown = ha_proto::open_sessions(r.sessions, true);
-        h.raw("<td>").text(shown).raw("</td>");
-    } else {
-        numbers(h, &[r.sessions.into()]);
-    }
-    numbers(h, &[r.sessions_max.into()]);
-}
-
-/// Writes a limit, or `-` if there is none.
-fn limit(h: &mut Html, n: u32) {
-    match n {
-        0 => {
-            h.raw("<td>-</td>");
-        }
-        n => numbers(h, &[n.into()]),
-    }
-}
-
-fn frontend(h: &mut Html, r: &Row<'_>) {
-    name(h, "frontend", r, None);
-    h.raw("<td colspan=\"3\"></td>");
-    numbers(h, &[r.rate.into(), r.rate_max.into()]);
-    limit(h, r.rate_limit);
-    sessions(h, r);
-    limit(
-        h,
-        if r.sessions_limit == 0 {
-            r.default_limit
-        } else {
-            r.sessions_limit
-        },
-    );
-    h.raw("<td>");
     let connections = r.sessions_total + r.denied_connections + r.denied_sessions;
-    let more = [
-        ("Cum. connections:", connections.to_string()),
-        ("Cum. sessions:", r.sessions_total.to_string()),
+    let totals: [&str; 2] = [
+        &format!("Cum. connections: {connections}"),
+        &format!("Cum. sessions: {}", r.sessions_total),
     ];
-    tip(
-        h,
-        |h| {
-            h.number(r.sessions_total);
-        },
-        &more,
-    );
-    h.raw("</td><td></td><td></td>");
-    numbers(h, &[r.bytes_in, r.bytes_out, 0, 0, r.request_errors]);
-    h.raw("<td></td><td></td><td></td><td></td><td class=\"ac\">")
-        .text(&r.status);
-    h.raw("</td><td colspan=\"8\"></td></tr>\n");
-}
-
-/// Writes the cells that servers and backends share, up to the status.
-fn traffic(h: &mut Html, r: &Row<'_>) {
-    numbers(h, &[r.queue.into(), r.queue_max.into()]);
-    match r.kind {
-        Kind::Server => limit(h, r.queue_limit),
-        _ => {
-            h.raw("<td></td>");
+    html! {
+        tr.frontend {
+            (name(r, "Frontend", &about))
+            td colspan="3" {}
+            (numbers(&[r.rate.into(), r.rate_max.into()])) (limit(r.rate_limit))
+            (sessions(r))
+            td { (tip(number(r.sessions_total), &totals)) } td {} td {}
+            (numbers(&[r.bytes_in, r.bytes_out, 0, 0, r.request_errors]))
+            td {} td {} td {} td {}
+            td.ac { (r.status) }
+            td colspan="8" {}
         }
     }
-    numbers(h, &[r.rate.into(), r.rate_max.into()]);
-    h.raw("<td></td>");
-    sessions(h, r);
-    limit(
-        h,
-        if r.sessions_limit == 0 {
-            r.default_limit
-        } else {
-            r.sessions_limit
-        },
-    );
-    h.raw("<td>");
-    let time = |longest: u32, average: u32| format!("{longest} / {average} ms");
-    let more = [
-        ("Cum. sessions:", r.sessions_total.to_string()),
-        ("Max / Avg over last 1024 success. conn.", String::new()),
-        ("- Queue time:", time(r.queue_ms_max, r.queue_ms)),
-        ("- Connect time:", time(r.connect_ms_max, r.connect_ms)),
-        ("- Total time:", time(r.total_ms_max, r.total_ms)),
+}
+
+/// The cells that servers and backends share, up to the status.
+fn traffic(r: &Row<'_>) -> Markup {
+    let totals: [&str; 5] = [
+        &format!("Cum. sessions: {}", r.sessions_total),
+        "Max / Avg over last 1024 success. conn.",
+        &format!("- Queue time: {} / {} ms", r.queue_ms_max, r.queue_ms),
+        &format!("- Connect time: {} / {} ms", r.connect_ms_max, r.connect_ms),
+        &format!("- Total time: {} / {} ms", r.total_ms_max, r.total_ms),
     ];
-    tip(
-        h,
-        |h| {
-            h.number(r.sessions_total);
-        },
-        &more,
-    );
-    h.raw("</td>");
-    numbers(h, &[r.balanced]);
-    let last = r.last_session_s.map_or_else(|| "?".to_owned(), human);
-    h.raw("<td>").text(last).raw("</td>");
-    numbers(h, &[r.bytes_in, r.bytes_out]);
-    h.raw(if r.kind == Kind::Server {
-        "<td></td>"
-    } else {
-        "<td>0</td>"
-    });
-    h.raw("<td>0</td><td></td>");
-    numbers(h, &[r.connect_errors]);
-    h.raw("<td>");
     let aborts = format!(
         "Connection resets during transfers: {} client, {} server",
         r.client_aborts, r.server_aborts
     );
-    tip(
-        h,
-        |h| {
-            h.number(r.response_errors);
-        },
-        &[(&aborts, String::new())],
-    );
-    h.raw("</td>");
-    numbers(h, &[r.retries, r.redispatches]);
+    html! {
+        (numbers(&[r.queue.into(), r.queue_max.into()]))
+        @if r.kind == Kind::Server { (limit(r.queue_limit)) } @else { td {} }
+        (numbers(&[r.rate.into(), r.rate_max.into()])) td {}
+        (sessions(r))
+        td { (tip(number(r.sessions_total), &totals)) }
+        (numbers(&[r.balanced]))
+        td { @if let Some(last) = r.last_session_s { (human(last)) } @else { "?" } }
+        (numbers(&[r.bytes_in, r.bytes_out]))
+        td { @if r.kind != Kind::Server { "0" } } td { "0" } td {}
+        (numbers(&[r.connect_errors]))
+        td { (tip(number(r.response_errors), &[&aborts])) }
+        (numbers(&[r.retries, r.redispatches]))
+    }
 }
 
-fn server(h: &mut Html, r: &Row<'_>, forms: bool) {
-    name(h, &class(r), r, forms.then_some(true));
-    traffic(h, r);
-    h.raw("<td class=\"ac\">");
-    if r.state().mode == ServerMode::Unchecked {
-        h.raw("<i>no check</i>");
-    } else {
-        h.text(human(r.changed_s)).raw(" ").text(&r.status);
-        let way = match (r.state().is_changing(), r.state().is_down()) {
-            (true, true) => " &uarr;",
-            (true, false) => " &darr;",
-            (false, _) => "",
-        };
-        h.raw(way);
+fn server(r: &Row<'_>, has_form: bool) -> Markup {
+    let state = r.state();
+    html! {
+        tr class=(class(r)) {
+            @if has_form { td { input type="checkbox" name="s" value=(r.name()) aria-label=(r.name()); } }
+            (name(r, r.name(), &format!("{}, id: {}", r.address, r.sid())))
+            (traffic(r))
+            td.ac {
+                @if state.mode == ServerMode::Unchecked { i { "no check" } } @else {
+                    (human(r.changed_s)) " " (r.status)
+                    @if state.is_changing() { (PreEscaped(if state.is_down() { " &uarr;" } else { " &darr;" })) }
+                }
+            }
+            td.ac { @if r.is_checking() && !r.check_status.is_empty() { (last_check(r)) } }
+            td.ac { (r.weight) "/" (r.weight_configured) }
+            @for count in [r.active, r.backup] { td.ac { @if count > 0 { "Y" } @else { "-" } } }
+            @if r.is_unchecked() { td colspan="3" {} }
+            @else { (numbers(&[r.check_failures, r.check_downs])) td { (human(r.downtime_s)) } }
+            td.ac { @if r.throttle == 0 { "-" } @else { (r.throttle) " %" } }
+        }
     }
-    h.raw("</td><td class=\"ac\">");
-    if r.is_checking() && !r.check_status.is_empty() {
-        let code = if r.check_code == 0 {
-            String::new()
-        } else {
-            format!("/{}", r.check_code)
-        };
-        let found = format!("{}{code} in {}ms", r.check_status, r.check_ms);
-        let meaning = description(&r.check_status);
-        let more = match r.check_text.as_str() {
-            "" => meaning.to_owned(),
-            text => format!("{meaning}: {text}"),
-        };
-        tip(
-            h,
-            |h| {
-                h.text(found);
-            },
-            &[(&more, String::new())],
-        );
-    }
-    h.raw("</td><td class=\"ac\">")
-        .text(r.weight)
-        .raw("/")
-        .text(r.weight_configured);
-    for yes in [r.active, r.backup] {
-        h.raw(if yes > 0 {
-            "</td><td class=\"ac\">Y"
-        } else {
-            "</td><td class=\"ac\">-"
-        });
-    }
-    h.raw("</td>");
-    if r.is_unchecked() {
-        h.raw("<td colspan=\"3\"></td>");
-    } else {
-        numbers(h, &[r.check_failures, r.check_downs]);
-        h.raw("<td>").text(human(r.downtime_s)).raw("</td>");
-    }
-    match r.throttle {
-        0 => h.raw("<td class=\"ac\">-</td></tr>\n"),
-        percent => h
-            .raw("<td class=\"ac\">")
-            .text(percent)
-            .raw(" %</td></tr>\n"),
+}
+
+fn last_check(r: &Row<'_>) -> Markup {
+    let meaning = description(&r.check_status);
+    let more = match r.check_text.as_str() {
+        "" => meaning.to_owned(),
+        text => format!("{meaning}: {text}"),
     };
+    let found = html! { (r.check_status) @if r.check_code != 0 { "/" (r.check_code) } " in " (r.check_ms) "ms" };
+    tip(found, &[&more])
 }
 
-fn backend(h: &mut Html, r: &Row<'_>, forms: bool) {
-    name(h, "backend", r, forms.then_some(false));
-    traffic(h, r);
-    h.raw(if r.state().is_down() {
-        "<td class=\"ac down\">"
-    } else {
-        "<td class=\"ac\">"
-    });
-    h.text(human(r.changed_s))
-        .raw(" ")
-        .text(&r.status)
-        .raw("</td><td></td><td class=\"ac\">");
-    h.text(r.weight)
-        .raw("/")
-        .text(r.weight_configured)
-        .raw("</td>");
-    numbers(h, &[r.active.into(), r.backup.into()]);
-    h.raw("<td></td>");
-    numbers(h, &[r.check_downs]);
-    h.raw("<td>")
-        .text(human(r.downtime_s))
-        .raw("</td><td></td></tr>\n");
+fn backend(r: &Row<'_>, has_form: bool) -> Markup {
+    html! {
+        tr.backend {
+            @if has_form { td {} }
+            (name(r, "Backend", &format!("balancing: {}", r.balance)))
+            (traffic(r))
+            td.ac.down[r.state().is_down()] { (human(r.changed_s)) " " (r.status) } td {}
+            td.ac { (r.weight) "/" (r.weight_configured) }
+            (numbers(&[r.active.into(), r.backup.into()])) td {}
+            (numbers(&[r.check_downs]))
+            td { (human(r.downtime_s)) } td {}
+        }
+    }
 }
 
 /// Returns HAProxy's CSS class for a server row.
@@ -362,22 +238,18 @@ fn class(r: &Row<'_>) -> String {
     format!("{role}_{how}")
 }
 
-fn actions(h: &mut Html, iid: u32, token: &str) {
-    h.raw(
-        "<p><label>Choose the action to perform on the checked servers : <select name=\"action\">",
-    );
-    for (value, words) in ACTIONS {
-        h.raw("<option value=\"")
-            .raw(value)
-            .raw("\">")
-            .raw(words)
-            .raw("</option>");
+fn actions(iid: u32, token: &str) -> Markup {
+    html! {
+        p {
+            label {
+                "Choose the action to perform on the checked servers : "
+                select name="action" { @for (value, words) in ACTIONS { option value=(value) { (words) } } }
+            }
+            input type="hidden" name="b" value={ "#" (iid) };
+            input type="hidden" name="token" value=(token); " "
+            input type="submit" value="Apply";
+        }
     }
-    h.raw("</select></label><input type=\"hidden\" name=\"b\" value=\"#")
-        .text(iid);
-    h.raw("\"><input type=\"hidden\" name=\"token\" value=\"")
-        .text(token);
-    h.raw("\"> <input type=\"submit\" value=\"Apply\"></p></form>\n");
 }
 
 #[cfg(test)]
@@ -392,5 +264,23 @@ mod tests {
                     .of(&crate::haproxy::testing::reply_of(row))[0],
             )
         });
+    }
+
+    #[test]
+    fn numbers_and_times_are_haproxys() {
+        for (n, shown) in [
+            (0, "0"),
+            (999, "999"),
+            (3018, "<span class=\"rls\">3</span>018"),
+            (262_116, "<span class=\"rls\">262</span>116"),
+            (
+                1_234_567,
+                "<span class=\"rls\">1</span><span class=\"rls\">234</span>567",
+            ),
+        ] {
+            assert_eq!(number(n).into_string(), shown);
+        }
+        let times = [9, 60, 123, 7260, 90_000].map(human);
+        assert_eq!(times, ["9s", "1m", "2m3s", "2h1m", "1d1h"]);
     }
 }

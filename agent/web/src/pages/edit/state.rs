@@ -44,13 +44,13 @@ pub fn job(object: &str, query: &Form) -> Result<Job, Status> {
 
 /// Moves the ticked boxes of each list into the list's own field, before the typed elements.
 pub fn with_ticked(submitted: &Form) -> Form {
-    let (mut state, mut ticked) = (Form::default(), Vec::new());
-    for (name, _) in submitted.iter() {
-        match name.strip_prefix(TICKED).and_then(|n| n.split_once('.')) {
-            Some(element) => ticked.push(element),
-            None => state.set(name, submitted.exact(name)),
-        }
-    }
+    let mut state = submitted.clone();
+    state.retain(|name| ticked_element(name).is_none());
+    let ticked = Vec::from_iter(
+        submitted
+            .iter()
+            .filter_map(|(name, _)| ticked_element(name)),
+    );
     for (list, element) in ticked.into_iter().rev() {
         let longer = match state.get(list) {
             "" => element.to_owned(),
@@ -59,6 +59,11 @@ pub fn with_ticked(submitted: &Form) -> Form {
         state.set(list, longer);
     }
     state
+}
+
+/// The list and the element that the name of a box stands for.
+fn ticked_element(name: &str) -> Option<(&str, &str)> {
+    name.strip_prefix(TICKED)?.split_once('.')
 }
 
 fn initial_key(field: &Field) -> String {

@@ -82,29 +82,14 @@ async fn every_link_works_without_quorum_and_without_signing_in() {
             "{link}"
         );
     }
-    for (url, _, text) in manual().pages {
-        let has_moved = text.is_empty();
-        assert!(
-            has_moved || seen.contains_key(*url),
-            "no link leads to {url}"
-        );
+    for (url, ..) in manual().pages {
+        assert!(seen.contains_key(*url), "no link leads to {url}");
     }
     assert!(seen.keys().any(|path| path.ends_with(".png")));
     assert!(agent.calls.lock().unwrap().is_empty());
     for path in ["/help/tasks/nothing", "/help/../Cargo.toml"] {
         assert_eq!(fetch(&site, path, &[], port(false)).await.status(), 404);
     }
-}
-
-#[tokio::test]
-async fn a_moved_page_links_to_its_section_and_is_no_search_result() {
-    let site = site(&MockAgent::new());
-    let html = read(&site, "/help/tasks/rebalance").await;
-    let link = "href=\"/help/tasks/patch#rebalance-the-devices\"";
-    assert!(html.contains(link), "{html}");
-    let results = read(&site, "/help?q=rebalance").await;
-    assert!(results.contains(link), "{results}");
-    assert!(!results.contains("/help/tasks/rebalance"), "{results}");
 }
 
 /// The reference is generated from the enums, so it lists every kind.
@@ -115,7 +100,6 @@ async fn each_card_links_to_the_page_that_the_reference_names() {
     let reference = read(&site, "/help/reference/problems").await;
     let rows = between(&reference, "<td data-column=\"kind\">", "</td>");
     assert!(rows.len() > 30, "{rows:?}");
-    agent.status.lock().unwrap().reports_problems = true;
     for row in rows {
         agent.status.lock().unwrap().problems = vec![Problem {
             kind: between(row, "<code>", "<").concat(),

@@ -97,16 +97,6 @@ async fn a_page_that_fails_still_confirms_the_change() {
 }
 
 #[tokio::test]
-async fn the_urls_of_the_removed_pages_still_work() {
-    let agent = MockAgent::new();
-    let nodes = get(&agent, "/nodes", Access::Viewer).await;
-    assert!(nodes.contains("id=\"machine-node-2\""), "{nodes}");
-    let path = "/edit/applied?version=5&from=%2Falerts";
-    let target = get(&agent, path, Access::Admin).await;
-    assert_eq!(target.trim(), "/alerts?applied=5");
-}
-
-#[tokio::test]
 async fn backups_are_only_under_tools() {
     let agent = MockAgent::new();
     for (path, is_there) in [("/tools", true), ("/settings", false)] {

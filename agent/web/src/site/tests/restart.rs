@@ -19,7 +19,6 @@ async fn a_card_offers_the_action_of_the_port_or_lists_all_services() {
         let agent = MockAgent::new();
         get(&agent, "/", role).await;
         assert!(!was_called(&agent, "Offers"), "nothing fails yet");
-        agent.status.lock().unwrap().reports_problems = true;
         agent.status.lock().unwrap().problems = vec![Problem {
             failed_services: vec![FailedService {
                 node: "node-1".into(),

@@ -8,13 +8,7 @@ use ha_proto::control::FrontendStatus;
 use http_body_util::BodyExt as _;
 use std::sync::Arc;
 
-const PATHS: [&str; 5] = [
-    "/",
-    "/statistics",
-    "/nodes",
-    "/nodes/node-1",
-    "/servers/ts/primary-1",
-];
+const PATHS: [&str; 4] = ["/", "/statistics", "/nodes/node-1", "/servers/ts/primary-1"];
 
 fn with_service() -> Arc<MockAgent> {
     let agent = MockAgent::new();
@@ -53,7 +47,10 @@ async fn each_subject_is_on_its_page() {
         ("/statistics", "Throughput"),
         ("/statistics", "Failed connections"),
         ("/statistics?view=haproxy", "LbTot"),
-        ("/?scope=primary-1&up=1", "ts/Backend"),
+        (
+            "/statistics?view=haproxy&scope=primary-1&up=1",
+            "ts/Backend",
+        ),
         ("/events", "&lt;b&gt;elected"),
         ("/nodes/node-1", "Fence"),
         ("/nodes/node-1", "epoch"),
