@@ -7,9 +7,6 @@ use crate::value::{Table, TableExt as _, Value, parse_table};
 use std::fmt;
 use toml_edit::{ArrayOfTables, DocumentMut, Item, Table as Section};
 
-/// The names of the key in `[cluster]` that limits sticky sessions.
-pub(crate) const STICKY_SESSIONS_MAX_KEYS: [&str; 2] = ["sticky_sessions_max", "bindings_max"];
-
 /// The longest check that is written as an inline table.
 const LINE_MAX: usize = 110;
 /// The keys that `default_server` accepts.

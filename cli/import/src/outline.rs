@@ -32,10 +32,9 @@ pub enum SelectionError {
 }
 
 fn listed(names: &[String]) -> String {
-    match names.split_at(names.len().min(NAMES_SHOWN)) {
-        ([], _) => "no named sections".to_owned(),
-        (all, []) => all.join(", "),
-        (first, rest) => format!("{} and {} more", first.join(", "), rest.len()),
+    match names {
+        [] => "no named sections".to_owned(),
+        _ => ha_core::base::text::listed(names, NAMES_SHOWN),
     }
 }
 

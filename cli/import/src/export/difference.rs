@@ -48,7 +48,7 @@ fn effect_of(key: &str) -> &'static str {
         }
         "avoid_hung" => "HAProxy keeps using a hung server while it passes its checks",
         "certificate" => "HAProxy does not warn about the servers' certificates",
-        "consistency_check" | "same" => "HAProxy does not compare the nodes",
+        "consistency_check" => "HAProxy does not compare the nodes",
         "directory" => "HAProxy has no sign-in with Active Directory",
         "down_for" => "HAProxy closes the sessions of a failed server without this delay",
         "expected_up" => "HAProxy shows passive servers as DOWN",
@@ -63,7 +63,7 @@ fn effect_of(key: &str) -> &'static str {
         "notify" => "HAProxy sends no notifications",
         "owner_probe" => "HAProxy does not answer the outer load balancer's probe",
         "source" => "HAProxy uses `usesrc clientip`, but you must route the servers' replies to it",
-        "trigger" | "when" => "HAProxy runs no actions",
+        "trigger" => "HAProxy runs no actions",
         "udp_timeout" => "HAProxy does not forward UDP",
         "warmup" => "HAProxy sends clients as soon as the checks pass",
         _ => "HAProxy ignores this setting",

@@ -70,7 +70,8 @@ struct ExportContext<'a> {
 /// # Errors
 /// `cluster` is not a valid configuration.
 pub fn export(cluster: &str, active: &[ActiveServer]) -> Result<ExportResult, ExportError> {
-    let draft = ClusterDraft::read(cluster).map_err(|e| ExportError::Syntax(e.to_string()))?;
+    let draft =
+        ClusterDraft::read(&ha_config::with_current_keys(cluster)).map_err(ExportError::Syntax)?;
     let config = ha_config::parse_cluster("cluster.toml", cluster)
         .map_err(ExportError::Invalid)?
         .config;

@@ -154,6 +154,19 @@ fn export_understands_aliases_and_compound_durations() {
 }
 
 #[test]
+fn old_key_names_in_a_configuration_or_an_exported_file_are_converted() {
+    let old = with_key_names("bindings_max", "promise", "journal", "keep");
+    // Above the default limit, import would add its own key beside an old one.
+    let old = old.replace("= 5000", "= 500000");
+    let exported = export(&old, &[]).unwrap().haproxy;
+    assert!(exported.contains("sticky_sessions_max"), "{exported}");
+    let old_export = exported.replace("sticky_sessions_max", "bindings_max");
+    let back = import_haproxy("haproxy.cfg", &old_export).cluster;
+    assert!(!back.contains("bindings_max"), "{back}");
+    assert_eq!(read("back", &back), read("old", &old));
+}
+
+#[test]
 fn the_timeouts_of_a_check_survive_the_round_trip() {
     let base = with_key_names("bindings_max", "promise", "journal", "keep");
     for (keys, differs) in [

@@ -15,7 +15,7 @@ use super::routing::{FAILOVER, FAILOVER_REMEDY, Target};
 use super::sections::{Section, SectionKind, sections};
 use super::stick::StickTable;
 use super::words::Statement;
-use crate::draft::{ClusterDraft, STICKY_SESSIONS_MAX_KEYS, tables};
+use crate::draft::{ClusterDraft, tables};
 use crate::findings::Ledger;
 use crate::haproxy::server::ServerHost;
 use crate::names::{NameAllocator, clean};
@@ -182,15 +182,17 @@ fn annotated_vips(annotation: &mut Table, vips: &mut VipTable) {
 }
 
 fn cluster_settings(global: &Global, bindings: u64, draft: &mut ClusterDraft) {
-    draft.top.merge(&global.annotation);
+    // An exported file can have old key names. If it has both names of a key, validation says so.
+    let annotation = global.annotation.clone().into_table().to_string();
+    let current = crate::value::parse_table(&ha_config::with_current_keys(&annotation));
+    draft
+        .top
+        .merge(current.as_ref().unwrap_or(&global.annotation));
     let mut cluster = match draft.top.remove("cluster") {
         Some(Value::InlineTable(cluster)) => cluster,
         _ => Table::of("name", "site"),
     };
-    let is_set = STICKY_SESSIONS_MAX_KEYS
-        .iter()
-        .any(|key| cluster.contains_key(key));
-    if bindings > u64::from(BINDINGS_MAX) && !is_set {
+    if bindings > u64::from(BINDINGS_MAX) && !cluster.contains_key("sticky_sessions_max") {
         let max = bindings.min(u64::from(BINDINGS_LIMIT));
         cluster.set(
             "sticky_sessions_max",
