@@ -1,6 +1,7 @@
 //! Folds long lines of text that may have colour codes.
 
-use unicode_width::UnicodeWidthChar as _;
+use textwrap::core::{Word, display_width};
+use textwrap::{Options, WordSeparator, WordSplitter};
 
 /// Aligns a continuation with the text after the labels of `status`.
 const INDENT: &str = "           ";
@@ -18,7 +19,7 @@ pub fn fold_under_column(text: &str, width: usize) -> String {
     let lines = text.split('\n').map(|line| {
         let starts = line.match_indices("  ").map(|(at, _)| {
             let column = line[at..].trim_start_matches(' ');
-            visible_width(&line[..line.len() - column.len()])
+            display_width(&line[..line.len() - column.len()])
         });
         let indent = starts.take_while(|start| *start <= width / 2).last();
         fold_line(line, width, &" ".repeat(indent.unwrap_or(0)))
@@ -28,40 +29,30 @@ pub fn fold_under_column(text: &str, width: usize) -> String {
 
 /// Like [`fold`], for one line and with another indentation.
 pub fn fold_line(line: &str, width: usize, indent: &str) -> String {
-    let (has_pairs, mut in_command) = (line.matches('`').count().is_multiple_of(2), false);
-    let mut words = line.split(|letter: char| {
-        in_command ^= has_pairs && letter == '`';
-        letter == ' ' && !in_command
-    });
-    let mut folded = words.next().unwrap_or_default().to_owned();
-    let mut column = visible_width(&folded);
-    for word in words {
-        let length = visible_width(word);
-        if length > 0 && column + 1 + length > width && column > indent.len() {
-            folded.truncate(folded.trim_end().len());
-            folded.extend(["\n", indent]);
-            column = indent.len();
-        } else {
-            folded.push(' ');
-            column += 1;
-        }
-        folded.push_str(word);
-        column += length;
-    }
-    folded
+    let options = Options::new(width)
+        .subsequent_indent(indent)
+        .word_separator(WordSeparator::Custom(words))
+        .word_splitter(WordSplitter::NoHyphenation)
+        .break_words(false);
+    textwrap::fill(line, options)
 }
 
-/// The columns that a word takes. A colour code runs from the escape character to the next `m`.
-fn visible_width(word: &str) -> usize {
-    let (mut width, mut in_code) = (0, false);
-    for letter in word.chars() {
-        in_code |= letter == '\x1b';
-        if !in_code {
-            width += letter.width().unwrap_or(0);
+/// Splits a line at the spaces outside of backticks. Its indentation belongs to the first word.
+fn words(line: &str) -> Box<dyn Iterator<Item = Word<'_>> + '_> {
+    let has_pairs = line.matches('`').count().is_multiple_of(2);
+    let mut in_command = false;
+    let mut start = 0;
+    let mut end = 0;
+    let mut words = Vec::new();
+    for part in WordSeparator::AsciiSpace.find_words(line) {
+        in_command ^= has_pairs && !part.matches('`').count().is_multiple_of(2);
+        end += part.len() + part.whitespace.len();
+        if !in_command && !part.is_empty() {
+            words.push(Word::from(&line[start..end]));
+            start = end;
         }
-        in_code &= letter != 'm';
     }
-    width
+    Box::new(words.into_iter())
 }
 
 #[cfg(test)]
@@ -81,6 +72,13 @@ mod tests {
         let folded = "10:15   the server is\n        down  (by a)\nprose has no column\nto follow";
         let text = "10:15   the server is down  (by a)\nprose has no column to follow";
         assert_eq!(fold_under_column(text, 21), folded);
+    }
+
+    #[test]
+    fn a_long_word_stays_whole_and_keeps_its_indentation() {
+        let folded = "  print-server-1\n  is down";
+        assert_eq!(fold_line("  print-server-1   is down", 10, "  "), folded);
+        assert_eq!(fold_line("an odd ` mark", 8, ""), "an odd `\nmark");
     }
 
     #[test]

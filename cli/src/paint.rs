@@ -1,5 +1,6 @@
 //! Terminal colours. They are off when output is not a terminal or `NO_COLOR` is set.
 
+use anstream::{AutoStream, ColorChoice};
 use ha_core::base::text::printable;
 use ha_proto::{NodeState, ServerDetail, ServerMode, ServerState};
 
@@ -29,10 +30,9 @@ pub struct Painter {
 impl Painter {
     /// Enables colours if standard output supports them.
     pub fn for_stdout() -> Self {
-        let unwanted = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
-        let dumb = std::env::var_os("TERM").is_some_and(|value| value == "dumb");
+        let is_wanted = AutoStream::choice(&std::io::stdout()) != ColorChoice::Never;
         Painter {
-            on: ha_os::desktop::stdout_takes_escapes() && !unwanted && !dumb,
+            on: is_wanted && ha_os::desktop::stdout_takes_escapes(),
         }
     }
 

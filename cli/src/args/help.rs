@@ -209,32 +209,13 @@ mod tests {
     }
 
     #[test]
-    fn old_names_are_visible_aliases() {
-        let parse = |line: &str| format!("{:?}", Cli::try_parse_from(words(line)).unwrap());
+    fn the_list_of_commands_names_their_aliases() {
         let help = with_full_help(None).render_help().to_string();
-        for (new, old, arguments) in [
-            ("consistency", "same", "diff repository"),
-            ("history", "journal", "erase 10.0.7.21"),
-            ("connectivity", "mesh", ""),
-            ("clear-sticky", "unbind", "10.0.7.21"),
-        ] {
-            assert_eq!(
-                parse(&format!("ha-cli {new} {arguments}")),
-                parse(&format!("ha-cli {old} {arguments}"))
-            );
-            let row = help.lines().find(|l| l.starts_with(&format!("  {new} ")));
-            let alias = format!("[alias: {old}]");
-            assert!(row.is_some_and(|row| row.ends_with(&alias)), "{help}");
-        }
-
-        let add = "ha-cli user add alice --role viewer";
-        let new = parse(&format!("{add} --history"));
-        assert!(new.contains("history: true"), "{new}");
-        assert_eq!(parse(&format!("{add} --journal")), new);
-        let help = command(None)
-            .try_get_matches_from(words("ha-cli user add -h"))
-            .unwrap_err();
-        assert!(help.to_string().contains("[alias: --journal]"), "{help}");
+        let row = help.lines().find(|l| l.starts_with("  move-leader "));
+        assert!(
+            row.is_some_and(|row| row.ends_with("[alias: move-vip]")),
+            "{help}"
+        );
     }
 
     #[test]

@@ -171,7 +171,6 @@ pub enum Command {
         weight: String,
     },
     /// Clear a client's sticky sessions; its open connections are not affected
-    #[command(visible_alias = "unbind")]
     #[command(after_help = examples![
         "ha-cli clear-sticky 10.0.7.21",
     ])]
@@ -190,10 +189,8 @@ pub enum Command {
     ])]
     Hooks(HooksCommand),
     /// Show the results of connectivity checks between nodes
-    #[command(visible_alias = "mesh")]
     Connectivity,
     /// Check for configuration drift between nodes
-    #[command(visible_alias = "same")]
     Consistency {
         #[command(subcommand)]
         command: Option<ConsistencyCommand>,
@@ -489,7 +486,6 @@ pub enum Command {
     ])]
     Whereis(WhereisArgs),
     /// Show the connection history; each lookup is recorded in the audit log
-    #[command(visible_alias = "journal")]
     #[command(after_help = examples![
         "ha-cli history --client 10.0.7.0/24 --since 2h",
         "ha-cli history erase 10.0.7.21",

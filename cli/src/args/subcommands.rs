@@ -104,7 +104,7 @@ pub enum UserCommand {
         #[arg(long, value_parser = ["viewer", "operator", "admin"])]
         role: String,
         /// Allow reading the connection history, which no role includes
-        #[arg(long, visible_alias = "journal", conflicts_with = "password")]
+        #[arg(long, conflicts_with = "password")]
         history: bool,
         /// Print a password for reading statistics over HTTP instead of writing a file
         #[arg(long, conflicts_with = "file")]

@@ -9,7 +9,7 @@ use ha_config::cluster_file::{FILE_MAX, parse_cluster};
 use ha_proto::control::*;
 use serde::Serialize;
 use tokio_stream::{Stream, StreamExt};
-use tonic::{Code, Request, Response, Streaming};
+use tonic::{Request, Response, Streaming};
 
 use super::{CallError, Client, Cluster, Retry, caller_identity, refusal};
 use crate::exit::{Exit, Failure};
@@ -241,15 +241,7 @@ impl Cluster {
             by: caller_identity(),
             ..body
         };
-        let until_ms = body.until_ms;
-        let mut reply = self
-            .call_any(Retry::Idempotent, body, rpc!(journal))
-            .await?;
-        // Older agents ignore this limit.
-        reply
-            .sessions
-            .retain(|s| until_ms == 0 || s.began_ms <= until_ms);
-        Ok(reply)
+        self.call_any(Retry::Idempotent, body, rpc!(journal)).await
     }
 
     /// Each node's copy for a consistency check.
@@ -317,18 +309,7 @@ impl Cluster {
             by: caller_identity(),
             cancel,
         };
-        let call = async |mut c: Client, q: Request<PrepareShutdownRequest>| match c
-            .prepare_shutdown(q)
-            .await
-        {
-            Err(status) if status.code() == Code::Unimplemented => {
-                Ok(Response::new(PrepareShutdownReply {
-                    node: String::new(),
-                    result: "older-release".to_owned(),
-                }))
-            }
-            reply => reply,
-        };
+        let call = rpc!(prepare_shutdown);
         match self.try_each_address(Retry::UnlessSlow, &body, &call).await {
             Ok(reply) => Ok(reply),
             Err(
@@ -340,7 +321,7 @@ impl Cluster {
     }
 
     /// The node of the responding agent. The status names the leader instead, but the head of the
-    /// audit log is local, also in older releases and without quorum.
+    /// audit log is local, also without quorum.
     pub async fn node_name(&mut self) -> Result<String, Failure> {
         let call = async |mut c: Client, q: Request<AuditRequest>| {
             let mut pieces = c.audit(q).await?.into_inner();

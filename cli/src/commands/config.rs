@@ -68,7 +68,6 @@ pub(super) async fn rollback(
     version: Option<u64>,
     yes: bool,
 ) -> Result<Exit, Failure> {
-    // Scripts written for 0.1 roll back without `--yes`.
     if confirm::given(yes) || !confirm::is_interactive(ctx) {
         let current = ctx.cluster.status().await?.config_version;
         let applied = ctx.cluster.rollback(version.unwrap_or(0), current).await;

@@ -16,8 +16,7 @@ pub(super) fn given(yes: bool) -> bool {
     yes || std::env::var_os("HA_ASSUME_YES").is_some_and(|value| value == "1")
 }
 
-/// Prompts on a terminal and otherwise proceeds. Scripts written for 0.1 run the commands that use
-/// this without `--yes`.
+/// Prompts on a terminal and otherwise proceeds.
 ///
 /// # Errors
 /// The answer is no.

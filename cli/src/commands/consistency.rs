@@ -2,7 +2,9 @@
 
 use ha_core::base::text::printable_lines;
 use ha_proto::control::{SameCopy, SameStatus};
+use similar::TextDiff;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use super::Context;
 use super::stale::warn_if_no_quorum;
@@ -10,6 +12,9 @@ use crate::args::ConsistencyCommand;
 use crate::exit::{Exit, Failure};
 use crate::paint::Tint;
 use crate::table::{Cell, Table};
+
+/// After this time, a diff is completed coarsely.
+const DIFF_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) async fn run(
     ctx: &mut Context,
@@ -119,33 +124,12 @@ fn escaped(content: &[u8]) -> String {
     text
 }
 
-/// Lists the lines found only in `old` (-) and only in `new` (+).
+/// A unified diff without context.
 fn line_diff(old: &[u8], new: &[u8]) -> String {
-    let (old, new) = (escaped(old), escaped(new));
-    let mut more: BTreeMap<&str, i64> = BTreeMap::new();
-    old.lines()
-        .for_each(|line| *more.entry(line).or_default() -= 1);
-    new.lines()
-        .for_each(|line| *more.entry(line).or_default() += 1);
-    let mut text = String::new();
-    for (lines, sign) in [(&old, -1), (&new, 1)] {
-        for line in lines.lines() {
-            if let Some(left) = more.get_mut(line).filter(|n| n.signum() == sign) {
-                *left -= sign;
-                let mark = if sign < 0 { '-' } else { '+' };
-                text += &format!("{mark}{line}\n");
-            }
-        }
-    }
-    if text.is_empty() {
-        let same = old.bytes().zip(new.bytes()).take_while(|(a, b)| a == b);
-        let (at, sizes) = (same.count() + 1, (old.len(), new.len()));
-        text = format!(
-            "(same lines, but different order, line endings or binary data; first difference at byte {at}, sizes {} and {})\n",
-            sizes.0, sizes.1
-        );
-    }
-    text
+    let diff = TextDiff::configure()
+        .timeout(DIFF_TIMEOUT)
+        .diff_lines(escaped(old), escaped(new));
+    diff.unified_diff().context_radius(0).to_string()
 }
 
 #[cfg(test)]
@@ -170,14 +154,16 @@ mod tests {
             copy("c", "x\ny\ny\nz\n"),
         ];
         assert_eq!(most_common(&copies), Some("8"));
-        let text = "== a: matches the majority\n== b, compared with a\n-x\n-z\n+q\n== c: matches the majority\n";
+        let text = "== a: matches the majority\n== b, compared with a\n@@ -1 +0,0 @@\n-x\n@@ -2,0 +2 @@\n+q\n@@ -4 +3,0 @@\n-z\n== c: matches the majority\n";
         assert_eq!(differences(&copies), text);
-        assert!(line_diff(b"a\nb\n", b"b\na\n").starts_with("(same lines, but"));
+        assert!(line_diff(b"a\nb\n", b"b\na\n").contains("\n+"));
+        assert!(line_diff(b"a\n", b"a").contains("No newline at end of file"));
+        assert!(line_diff(b"a\n", b"a\r\n").ends_with("-a\n+a\\u{d}\n"));
         assert_eq!(
             line_diff(b"B\xfcro\n", b"B\xf6ro\n"),
-            "-B\\xfcro\n+B\\xf6ro\n"
+            "@@ -1 +1 @@\n-B\\xfcro\n+B\\xf6ro\n"
         );
-        assert_eq!(line_diff(b"", b"\x1b[2J\n"), "+\\u{1b}[2J\n");
+        assert_eq!(line_diff(b"", b"\x1b[2J\n"), "@@ -0,0 +1 @@\n+\\u{1b}[2J\n");
         assert_eq!(most_common(&copies[..2]), None, "a tie");
         assert!(differences(&copies[..2]).starts_with("no copy is in the majority"));
     }

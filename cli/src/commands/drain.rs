@@ -8,9 +8,9 @@
 //!            a receive-only server and no deadline   -> Uncountable
 //! ```
 //!
-//! The Raft log records no end for a drain without a deadline or `--then`, and older agents report
-//! none. Such a drain counts as finished when it has no sessions, although new ones may still
-//! arrive. A server whose direct connections are unknown never counts as empty.
+//! The Raft log records no end for a drain without a deadline or `--then`. Such a drain counts as
+//! finished when it has no sessions, although new ones may still arrive. A server whose direct
+//! connections are unknown never counts as empty.
 //!
 //! In a failover-only cluster, a node is not drained until the virtual IP has left it.
 

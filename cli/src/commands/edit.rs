@@ -198,8 +198,7 @@ async fn run(
             .servers
             .into_iter()
             .map(|s| [s.backend, s.server, s.node]),
-    )
-    .at_version(status.active_version);
+    );
     let random = u32::from_be_bytes(ha_trust::random().map_err(Failure::unexpected)?);
     let edited = job
         .edit(&active.text, &members, &values, random)

@@ -1,7 +1,5 @@
 //! `export`: prints the active configuration in HAProxy format.
 
-use std::net::SocketAddr;
-
 use ha_import::{ActiveServer, Difference};
 use serde::Serialize;
 
@@ -36,17 +34,13 @@ pub(super) async fn run(ctx: &mut Context) -> Result<Exit, Failure> {
             .remedy("apply one with `ha-cli apply cluster.toml`")
     })?;
     let servers = ctx.cluster.status().await?.servers;
-    let servers = servers.into_iter().map(|s| {
-        // Older agents send no `host`.
-        let with_port = s.address.parse::<SocketAddr>().map(|at| at.ip());
-        ActiveServer {
-            address: s.host.parse().or(s.address.parse()).or(with_port).ok(),
-            is_out_of_service: s.admin().is_out(),
-            is_chosen: s.role == "active",
-            backend: s.backend,
-            name: s.server,
-            node: s.node,
-        }
+    let servers = servers.into_iter().map(|s| ActiveServer {
+        address: s.host.parse().ok(),
+        is_out_of_service: s.admin().is_out(),
+        is_chosen: s.role == "active",
+        backend: s.backend,
+        name: s.server,
+        node: s.node,
     });
     let exported = ha_import::export(&config.text, &Vec::from_iter(servers)).map_err(|why| {
         Failure::new(Exit::Unexpected, why.to_string())

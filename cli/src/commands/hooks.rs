@@ -102,7 +102,6 @@ fn table(hooks: &[HookStatus]) -> Table {
     table
 }
 
-/// An agent of 0.2 does not name the label.
 fn why_no_nodes(hook: &HookStatus) -> &str {
     match hook.trouble.as_str() {
         "" => "no node has the hook's label",

@@ -47,7 +47,7 @@ pub(super) async fn run(ctx: &mut Context, args: OutagesArgs) -> Result<Exit, Fa
         return Ok(Exit::Done);
     }
     note(&format!("MAY BE STALE: {}", report.may_be_old));
-    // An unfinished upgrade causes the warning too, although the cluster has quorum.
+    // A full or failed disk causes the warning too, although the cluster has quorum.
     let has_quorum = !status.answered_by.is_empty() && status.cut_off.is_empty();
     Ok(if has_quorum {
         Exit::Done

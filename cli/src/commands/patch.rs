@@ -215,14 +215,7 @@ fn from_connected_owner(status: StatusReply) -> Result<StatusReply, Failure> {
 }
 
 fn find<'a>(status: &'a StatusReply, target: &str) -> Result<Machine<'a>, Failure> {
-    let machine = match Machine::find(status, target) {
-        Some(machine) => machine,
-        None => find_in_any_case(status, target)?,
-    };
-    match machine.limitation() {
-        Some(why) => Err(Failure::new(Exit::Refused, why)),
-        None => Ok(machine),
-    }
+    Machine::find(status, target).map_or_else(|| find_in_any_case(status, target), Ok)
 }
 
 /// Windows has the machine's name in upper case, whatever the case of its node's name.

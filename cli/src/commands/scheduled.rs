@@ -32,19 +32,10 @@ pub(super) async fn plan(
         reason: args.state.reason,
         ..PlanRequest::default()
     };
-    let earliest = ctx
-        .cluster
-        .plan(question)
-        .await?
-        .planned
-        .unwrap_or_default();
+    let reply = ctx.cluster.plan(question).await?;
+    let planned = &reply.planned.unwrap_or_default();
     // The window has been accepted, so a failure to read the status is no error.
     let status = ctx.cluster.status().await.unwrap_or_default();
-    // A leader of 0.6.0 or earlier replies with the target's earliest window.
-    let mut windows = status.planned.iter();
-    let planned = windows
-        .find(|w| w.target == earliest.target && w.from_ms == from_ms)
-        .unwrap_or(&earliest);
     if let Some(warning) = overlap_warning(&status, planned) {
         Progress::new(&ctx.out).keep(&format!("warning: {warning}"));
     }

@@ -95,11 +95,7 @@ fn problems(status: &StatusReply, painter: Painter, width: usize, wide: bool) ->
     let painted = |line: String, tint: Tint| fold(&(painter.paint(&line, tint) + "\n"), width);
     let repeats_banner =
         |line: &str| !status.cut_off.is_empty() && line.starts_with(&status.cut_off);
-    for problem in status.current_problems() {
-        // For a lost quorum, an older agent has nothing to add to the banner.
-        if problem.kind == "quorum-lost" && !status.cut_off.is_empty() && !status.reports_problems {
-            continue;
-        }
+    for problem in &status.problems {
         let (label, tint) = match problem.severity.as_str() {
             "crit" => ("CRITICAL", Tint::Bad),
             "notice" => ("notice", Tint::Quiet),
@@ -450,7 +446,7 @@ fn cause_of_state(server: &ServerStatus) -> Option<String> {
         ServerDetail::Warmup if !state.is_down() => Some("already has clients".to_owned()),
         ServerDetail::Warmup => states::countdown(server),
         _ if state.fails_its_checks() && !server.is_passive() => {
-            // An older leader reports only the code.
+            // A survivor stores no failures, and reports only the code.
             let known = [&server.check_failure, &server.check];
             known.into_iter().find(|text| !text.is_empty()).cloned()
         }
@@ -596,19 +592,23 @@ fn admin(state: &str) -> Cell {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ha_proto::control::{Condition, FrontendStatus};
+    use ha_proto::control::{Condition, FrontendStatus, Problem};
 
     const WIDTH: usize = 80;
 
     #[test]
-    fn conditions_come_first_and_are_not_repeated() {
+    fn problems_come_first_and_are_not_repeated() {
+        let outage = Condition {
+            severity: "crit".into(),
+            text: "no server".into(),
+            ..Condition::default()
+        };
         let status = StatusReply {
-            conditions: vec![Condition {
-                severity: "crit".into(),
-                text: "no server".into(),
-                ..Condition::default()
-            }],
+            conditions: vec![outage.clone()],
             warnings: vec!["no server".into(), "slow disk".into()],
+            problems: [outage, Condition::advisory("slow disk".into())]
+                .map(Problem::of)
+                .into(),
             ..StatusReply::default()
         };
         let text = render(&status, 0, Painter::plain(), WIDTH, false);
@@ -647,7 +647,7 @@ mod tests {
     fn the_status_fits_the_width_unless_it_is_wide() {
         let reason = "expected status 200, but the server answered 503; ".repeat(4);
         let status = StatusReply {
-            warnings: vec![reason.clone()],
+            problems: vec![Problem::of(Condition::advisory(reason.clone()))],
             servers: vec![ServerStatus {
                 backend: "terminal-servers".into(),
                 server: "primary-print-server-2".into(),
@@ -693,8 +693,7 @@ mod tests {
     #[test]
     fn a_problem_is_a_paragraph_without_empty_or_repeated_lines() {
         let status = StatusReply {
-            reports_problems: true,
-            problems: vec![ha_proto::control::Problem {
+            problems: vec![Problem {
                 what: "It fails.".into(),
                 cause: "disk full".into(),
                 next_step: "Free it.".into(),

@@ -78,7 +78,7 @@ async fn disable(ctx: &mut Context) -> Result<Exit, Failure> {
     Ok(Exit::Done)
 }
 
-/// Sends clean PEM, so that a leader of an older release also finds every certificate.
+/// Converts the certificate and its key to PEM.
 fn read_identity(args: &EnableUiArgs) -> Result<Identity, Failure> {
     let Some(path) = &args.certificate else {
         return Ok(Identity::default());

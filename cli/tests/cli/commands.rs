@@ -3,7 +3,9 @@
 use ha_proto::control::*;
 use tonic::Status;
 
-use crate::common::{Mock, MockState, command, read, run, sample_status, signal};
+use crate::common::{
+    Mock, MockState, assert_with_some_limit, command, read, run, sample_status, signal,
+};
 
 #[test]
 fn status_shows_the_cluster_in_haproxys_words() {
@@ -74,8 +76,10 @@ fn the_next_address_is_tried_when_one_does_not_answer() {
         silent.display(),
         mock.address
     );
-    let ran = run(&addresses, &["status", "--timeout", "300ms"]);
-    ran.assert_code(0);
+    assert_with_some_limit(
+        |limit| run(&addresses, &["status", "--timeout", limit]),
+        |ran| ran.code == 0,
+    );
 }
 
 #[test]
@@ -270,9 +274,9 @@ fn sessions_bindings_events_and_explanations() {
         printed.out,
         "sticky sessions of 10.0.7.1 cleared (was on ts/primary-1)\n"
     );
-    let (code, value) = mock.json(&["unbind", "--yes", "10.0.7.1"]);
+    let (code, value) = mock.json(&["clear-sticky", "--yes", "10.0.7.1"]);
     assert_eq!((code, &value["servers"][0]), (0, &"ts/primary-1".into()));
-    assert_eq!(mock.run(&["unbind", "--yes", "10.0.7.2"]).code, 7);
+    assert_eq!(mock.run(&["clear-sticky", "--yes", "10.0.7.2"]).code, 7);
 
     let printed = mock.run(&["pin", "10.9.0.0/24", "app/beta"]);
     assert!(

@@ -27,7 +27,7 @@ fn commands_from_0_1_need_no_confirmation_in_a_script() {
 fn newer_destructive_commands_need_confirmation_in_a_script() {
     for (words, request) in [
         (&["actions", "forget", "12"][..], "Adjust"),
-        (&["unbind", "10.0.7.1"], "Unbind"),
+        (&["clear-sticky", "10.0.7.1"], "Unbind"),
     ] {
         let mock = Mock::new();
         let ran = mock.run(words);
@@ -41,7 +41,7 @@ fn newer_destructive_commands_need_confirmation_in_a_script() {
 #[test]
 fn the_environment_can_confirm() {
     let mock = Mock::new();
-    for words in [["unbind", "10.0.7.1"], ["drain", "app/alpha"]] {
+    for words in [["clear-sticky", "10.0.7.1"], ["drain", "app/alpha"]] {
         let ran = command(&mock.address)
             .args(words)
             .env("HA_ASSUME_YES", "1")

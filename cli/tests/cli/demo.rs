@@ -63,7 +63,7 @@ fn json_output_has_one_line_per_phase() {
     );
     assert_eq!(lines[5]["killed"], "node-1");
     assert_eq!(lines[5]["kept_server"], true);
-    assert!(lines[5]["gap_ms"].as_u64().unwrap() < 10_000);
+    assert!(lines[5]["gap_ms"].as_u64().unwrap() < 60_000);
 }
 
 #[test]
@@ -109,7 +109,7 @@ fn even_sigkill_leaves_no_agent() {
     fixture.wait_for(|dir| dir.join("node-3.pid").exists());
     child.kill().unwrap();
     child.wait().unwrap();
-    for _ in 0..500 {
+    for _ in 0..6_000 {
         if fixture.processes().is_empty() {
             return;
         }

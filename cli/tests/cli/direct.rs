@@ -43,11 +43,15 @@ fn status_shows_an_unknown_count_and_a_problem() {
 
 #[test]
 fn a_drain_waits_for_a_settled_count() {
-    let wait = |status| mock(status).run(&["drain", "app/alpha", "--wait=300ms"]);
-    wait(draining(Some(0), true, false)).assert_success(&["is drained"]);
-    wait(draining(Some(0), false, false)).assert_failure(3, &["timed out"]);
-    let silent = wait(draining(None, false, false));
-    silent.assert_failure(3, &["timed out", "nobody counts them", "--deadline"]);
+    let wait =
+        |status, limit: &str| mock(status).run(&["drain", "app/alpha", &format!("--wait={limit}")]);
+    wait(draining(Some(0), true, false), "60s").assert_success(&["is drained"]);
+    wait(draining(Some(0), false, false), "300ms").assert_failure(3, &["timed out"]);
+    let words = ["timed out", "nobody counts them", "--deadline"];
+    assert_with_some_limit(
+        |limit| wait(draining(None, false, false), limit),
+        |ran| ran.code == 3 && words.iter().all(|word| ran.err.contains(word)),
+    );
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Display names in the output and in arguments, and the fault tolerance.
 
-use crate::common::{Mock, sample_status};
+use crate::common::{Mock, assert_with_some_limit, sample_status};
 use crate::width::on_terminal;
 use ha_proto::control::{ConfigVersion, DisplayName, Endurance};
 
@@ -38,6 +38,7 @@ fn the_fault_tolerance_counts_the_servers_except_in_json() {
     mock.state().status.servers[1].status = "UP 1/3".into();
     mock.run(&["status"]).assert_success(&["tolerance  1:"]);
     mock.state().status.nodes[1].state = "unreachable".into();
+    mock.state().status.servers[1].usability = "silent".into();
     mock.run(&["status"]).assert_success(&[line]);
 }
 
@@ -119,7 +120,9 @@ fn a_removal_needs_the_exact_case_of_a_possible_identifier() {
 #[test]
 fn a_failed_lookup_does_not_prevent_a_change() {
     let mock = Mock::with(|state| state.no_leader = u32::MAX);
-    let ran = mock.run(&["weight", "app/alpha", "5", "--timeout", "300ms"]);
-    ran.assert_code(9);
+    assert_with_some_limit(
+        |limit| mock.run(&["weight", "app/alpha", "5", "--timeout", limit]),
+        |ran| ran.code == 9,
+    );
     assert!(mock.count("Adjust") > 0);
 }

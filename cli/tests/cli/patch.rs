@@ -106,16 +106,11 @@ fn a_machine_without_a_turn_stays_in_service() {
 
 #[test]
 fn for_reboot_makes_one_call_and_reports_its_result() {
-    for (result, code) in [
-        (Some("finished"), 0),
-        (Some("deadline"), 3),
-        (Some("no-quorum"), 4),
-        (None, 4),
-    ] {
+    for (result, code) in [("finished", 0), ("deadline", 3), ("no-quorum", 4)] {
         let mock = Mock::with(|state| state.shutdown_result = result);
         let (exit, value) = mock.json(&["patch", "--for-reboot", "--yes"]);
         assert_eq!(exit, code, "{value}");
-        assert_eq!(value["result"], result.unwrap_or("older-release"));
+        assert_eq!(value["result"], result);
         assert_eq!(mock.count(""), 1);
     }
     let mock = Mock::with(|state| state.no_leader = 2);
@@ -152,7 +147,7 @@ fn return_waits_for_the_agent_and_its_quorum() {
 fn only_the_return_of_the_local_machine_cancels_its_restart() {
     for (target, cancellations) in [("--local", 1), ("node-2", 1), ("node-1", 0)] {
         let mock = Mock::start(node_2("ready", "ready"));
-        mock.state().shutdown_result = Some("cancelled");
+        mock.state().shutdown_result = "cancelled";
         mock.run(&["return", target]).assert_code(0);
         assert_eq!(mock.count("cancel: true"), cancellations, "{target}");
     }

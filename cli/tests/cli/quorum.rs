@@ -4,7 +4,9 @@ use ha_proto::CUT_OFF;
 use ha_proto::control::*;
 use tonic::Status;
 
-use crate::common::{Mock, MockState, hint, run, sample_status, with_alpha};
+use crate::common::{
+    Mock, MockState, assert_with_some_limit, hint, run, sample_status, with_alpha,
+};
 
 fn stale(why: &str) -> MayBeOld {
     MayBeOld {
@@ -38,11 +40,13 @@ fn requests_are_retried_during_an_election() {
         assert_eq!(mock.state().requests.len(), asked, "{words:?}");
     }
     let mock = Mock::with(|state| state.no_leader = u32::MAX);
-    let ran = mock.run(&["drain", "app/alpha", "--timeout", "300ms"]);
-    ran.assert_code(9);
-    assert!(
-        ran.err.contains("there is no leader") && !ran.err.contains("ha-agent is running"),
-        "{ran:?}"
+    assert_with_some_limit(
+        |limit| mock.run(&["drain", "app/alpha", "--timeout", limit]),
+        |ran| {
+            ran.code == 9
+                && ran.err.contains("there is no leader")
+                && !ran.err.contains("ha-agent is running")
+        },
     );
 }
 

@@ -157,7 +157,7 @@ fn status_without_a_leader_does_not_end_a_drain() {
     assert!(ran.code == 3 && !ran.out.contains("is drained"), "{ran:?}");
 }
 
-/// An older leader's drain does not move the VIP, so leadership is transferred before the command runs.
+/// If the drain does not move the VIP, leadership is transferred before the command runs.
 #[test]
 fn leadership_moves_between_the_drain_and_the_command() {
     let mut leads = healthy();

@@ -2,7 +2,9 @@
 
 use ha_proto::control::*;
 
-use crate::common::{Mock, MockState, command, read, sample_status, signal, with_alpha};
+use crate::common::{
+    Mock, MockState, assert_with_some_limit, command, read, sample_status, signal, with_alpha,
+};
 
 #[test]
 fn state_requests_carry_all_options() {
@@ -211,7 +213,7 @@ fn a_move_warns_only_if_it_resets_connections() {
     for (planned_move, expected) in [
         (
             None,
-            Some("3 open connections, because the leader runs an older release"),
+            Some("3 open connections, because no leader with quorum answers"),
         ),
         (
             Some(effect(false)),
@@ -374,6 +376,8 @@ fn lost_reply_is_retried_with_the_same_request_id() {
         lost: u32::MAX,
         ..MockState::default()
     });
-    let ran = mock.run(&["ready", &node, "--timeout", "200ms"]);
-    ran.assert_failure(6, &["the change may have been applied"]);
+    assert_with_some_limit(
+        |limit| mock.run(&["ready", &node, "--timeout", limit]),
+        |ran| ran.code == 6 && ran.err.contains("the change may have been applied"),
+    );
 }

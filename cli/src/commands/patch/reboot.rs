@@ -34,11 +34,6 @@ pub(super) async fn prepare(ctx: &Context) -> Result<Exit, Failure> {
             let message = format!("nothing was done, because {node} has no quorum");
             Err(Failure::new(Exit::Refused, message).remedy("run `ha-cli status` to see the cause"))
         }
-        "older-release" => {
-            let message =
-                "nothing was done, because the cluster's upgrade to this release is not complete";
-            Err(Failure::new(Exit::Refused, message).remedy("use `ha-cli patch --local` instead"))
-        }
         "cancelled" => {
             let message = format!("the restart of {node} was cancelled, so it takes clients again");
             Err(Failure::new(Exit::Cancelled, message))

@@ -180,8 +180,8 @@ impl NodeStep<'_> {
         }
     }
 
-    /// Moves leadership and the virtual IPs away if the drain has not: where they must move last, and
-    /// under a leader before 0.7. Retries because a successor may not be ready yet.
+    /// Moves leadership and the virtual IPs away if the drain has not, as where they must move last.
+    /// Retries because a successor may not be ready yet.
     async fn move_leader_away(&mut self) -> Result<(), Failure> {
         let (node, began) = (self.node, clock::now());
         let still = |f: Failure| {

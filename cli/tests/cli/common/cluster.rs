@@ -59,6 +59,8 @@ pub fn sample_status() -> StatusReply {
         }],
         sessions: 2,
         warnings: vec!["beta is down".into()],
+        advisories: vec!["beta is down".into()],
+        problems: vec![Problem::of(Condition::advisory("beta is down".into()))],
         ..Default::default()
     }
 }

@@ -24,8 +24,8 @@ pub struct MockState {
     pub status_after_change: Option<StatusReply>,
     /// Refuses one state change, which is not recorded.
     pub refuse_next_change: Option<Status>,
-    /// The result of `PrepareShutdown`. With `None`, the agent is too old for that call.
-    pub shutdown_result: Option<&'static str>,
+    /// The result of `PrepareShutdown`.
+    pub shutdown_result: &'static str,
     pub refuse: Option<Status>,
     /// How many requests to refuse first because there is no leader.
     pub no_leader: u32,

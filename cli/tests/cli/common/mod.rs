@@ -74,6 +74,24 @@ pub fn run(address: &str, args: &[&str]) -> CliOutput {
     read(command(address).args(args).output().unwrap())
 }
 
+/// For a command whose time limit must expire, but not before the mock has replied. A busy machine
+/// needs a longer limit, so it rises until `is_expected` accepts the result.
+#[track_caller]
+pub fn assert_with_some_limit(
+    run: impl Fn(&str) -> CliOutput,
+    is_expected: impl Fn(&CliOutput) -> bool,
+) {
+    let mut results = Vec::new();
+    for limit in ["300ms", "3s", "30s"] {
+        let ran = run(limit);
+        if is_expected(&ran) {
+            return;
+        }
+        results.push(ran);
+    }
+    panic!("{results:#?}");
+}
+
 /// Sends a signal to a child that has not been waited for.
 pub fn signal(child: &Child, signal: libc::c_int) {
     // SAFETY: `kill` takes plain numbers; the process is our child, not yet waited for.

@@ -248,7 +248,6 @@ impl Service {
 
     fn prepare_shutdown(&self, q: Request<PrepareShutdownRequest>) -> Answer<PrepareShutdownReply> {
         let result = self.answer(q, |state| state.shutdown_result)?.into_inner();
-        let result = result.ok_or_else(|| Status::unimplemented(""))?;
         Ok(Response::new(PrepareShutdownReply {
             node: "node-2".into(),
             result: result.into(),
