@@ -1,5 +1,7 @@
 //! The two kinds of time: a local monotonic [`Instant`], and a wall-clock [`Timestamp`].
 
+use jiff::Span;
+use jiff::civil::Date;
 use serde::Serialize;
 use std::fmt;
 use std::ops::{Add, Sub};
@@ -86,17 +88,13 @@ impl fmt::Display for Timestamp {
     }
 }
 
-/// Converts days since 1970 to a Gregorian year, month and day (Hinnant's `civil_from_days`).
+/// Converts days since 1970 to a Gregorian year, month and day.
 pub(crate) fn civil(days: u64) -> (u64, u64, u64) {
-    let z = days + 719_468;
-    let era = z / 146_097;
-    let doe = z % 146_097;
-    let yoe = (doe - doe / 1_460 + doe / 36_524 - doe / 146_096) / 365;
-    let doy = doe - (365 * yoe + yoe / 4 - yoe / 100);
-    let mp = (5 * doy + 2) / 153;
-    let day = doy - (153 * mp + 2) / 5 + 1;
-    let month = if mp < 10 { mp + 3 } else { mp - 9 };
-    (yoe + era * 400 + u64::from(month <= 2), month, day)
+    // `Date` ends in the year 9999, but a timestamp does not. The calendar repeats every 400 years.
+    const CYCLE_DAYS: u64 = 146_097;
+    let date = Date::constant(1970, 1, 1) + Span::new().days((days % CYCLE_DAYS) as i64);
+    let year = days / CYCLE_DAYS * 400 + date.year() as u64;
+    (year, date.month() as u64, date.day() as u64)
 }
 
 /// Formats a duration exactly, in its largest whole unit: `5s`, `1500ms`, `90d`.
@@ -167,6 +165,8 @@ mod tests {
             (951_782_399_999, "2000-02-28T23:59:59.999Z"),
             (951_782_400_000, "2000-02-29T00:00:00.000Z"),
             (1_795_334_400_123, "2026-11-22T08:00:00.123Z"),
+            (253_402_300_800_000, "10000-01-01T00:00:00.000Z"),
+            (u64::MAX, "584556019-04-03T14:25:51.615Z"),
         ] {
             assert_eq!(Timestamp(ms).to_string(), text);
         }

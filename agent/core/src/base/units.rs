@@ -12,8 +12,8 @@ pub enum ParseDurationError {
     /// The text is a number without a unit, where a unit is required.
     #[error("`{0}` is not a duration: add a unit, for example 500ms, 10s, 30m, 1h30m or 2d")]
     MissingUnit(String),
-    /// The text has a fraction, and this is its value. It is refused because earlier releases could
-    /// not read it in a stored configuration.
+    /// The text has a fraction, and this is its value. It is refused because 0.7.0 nodes cannot
+    /// read it in a stored configuration.
     #[error("write {}, because a duration needs whole numbers", format_duration(*.0))]
     Fraction(Duration),
     /// The duration does not fit in 64 bits of milliseconds.
