@@ -3,7 +3,6 @@
 use crate::draft::Draft;
 use crate::form::{EditForm, Field, Filled, Input, Place, Result, words};
 use crate::tree;
-use ha_config::cluster_file::controller_in_old_syntax;
 use ha_core::model::directory::{Directory, GROUPS_MAX, GroupMapping, Sid};
 use ha_core::state::trust::Access;
 use std::collections::{BTreeMap, BTreeSet};
@@ -160,8 +159,7 @@ pub(crate) fn change(draft: &mut Draft, input: &Filled, found: &GroupSids) -> Re
         tree::set(table, "domain", input.toml("domain"));
     }
     if input.is_changed("servers") {
-        let servers = words(input.get("servers"))
-            .map(|typed| controller_in_old_syntax(typed).unwrap_or_else(|| typed.to_owned()));
+        let servers = words(input.get("servers"));
         // The order matters, and `set_list` would keep the old one.
         tree::set(table, "servers", Some(Value::from_iter(servers)));
     }

@@ -2,8 +2,7 @@
 
 use crate::form::{Field, Input, Place, Result, one_of};
 use crate::tree;
-use ha_core::model::{Backend, ClusterConfig, DisplayNames, Role, TimingSettings};
-use ha_core::state::notify::ChannelHealth;
+use ha_core::model::{Backend, ClusterConfig, Role};
 use std::collections::BTreeSet;
 use toml_edit::{DocumentMut, Item};
 
@@ -14,14 +13,6 @@ pub struct Members {
     pub(crate) nodes: Vec<String>,
     pub(crate) servers: Vec<[String; 3]>,
     pub(crate) labels: BTreeSet<String>,
-    /// The cluster cannot store display names until its upgrade is complete.
-    pub(crate) lacks_display_names: bool,
-    /// The same holds for the periodic tests of channels.
-    pub(crate) lacks_channel_tests: bool,
-    /// The same holds for the goal of a timing change.
-    pub(crate) lacks_planned_timing: bool,
-    /// The same holds for `avoid_hung`.
-    pub(crate) lacks_avoid_hung: bool,
 }
 
 impl Members {
@@ -39,16 +30,6 @@ impl Members {
             servers: servers.collect(),
             ..Members::default()
         }
-    }
-
-    /// Limits the edits to the keys that a cluster with this active version can store.
-    #[must_use]
-    pub fn at_version(mut self, active: u32) -> Members {
-        self.lacks_display_names = active < DisplayNames::SINCE.0;
-        self.lacks_channel_tests = active < ChannelHealth::SINCE.0;
-        self.lacks_planned_timing = active < TimingSettings::PLANNED_SINCE.0;
-        self.lacks_avoid_hung = active < Backend::AVOID_HUNG_SINCE.0;
-        self
     }
 
     /// Adds the nodes' labels, which a form then offers.

@@ -5,8 +5,8 @@
 //!   Job + text + Values --edit--> new text and secret, or errors by field
 //! ```
 //!
-//! An edit writes only the fields whose values changed. Both functions parse the file, which is
-//! slow for a large one.
+//! An edit writes only the fields whose values changed. If there is one, it also gives all keys
+//! their current names. Both functions parse the file, which is slow for a large one.
 
 #![forbid(unsafe_code)]
 
@@ -42,7 +42,7 @@ pub use template::BLANK_PROFILE;
 
 use draft::Draft;
 use form::Filled;
-use ha_config::parse_cluster;
+use ha_config::{parse_cluster, with_current_keys};
 use ha_core::model::directory::Directory;
 use tree::FreeComments;
 
@@ -190,9 +190,7 @@ impl Job {
             Job::RemoveServer { backend, name } => removal(format!("server {backend}/{name}")),
             Job::ChangeCheck { backend, server } => check::form(draft, backend, server.as_deref())?,
             Job::ChangeSetting(setting) => setting.form(draft)?,
-            Job::AddChannel(kind) => {
-                periodic_test::offer_for_new(channel::new_form(*kind), draft, *kind)
-            }
+            Job::AddChannel(kind) => periodic_test::offer_for_new(channel::new_form(*kind), *kind),
             Job::ChangeChannel(name) => {
                 periodic_test::offer(channel::form(draft, name)?, draft, name)?
             }
@@ -267,7 +265,7 @@ fn open<'a>(text: &str, members: &'a Members) -> Result<Draft<'a>, EditError> {
         config: parse_cluster(FILE, text)
             .map_err(|why| invalid(why.to_string()))?
             .config,
-        document: text
+        document: with_current_keys(text)
             .parse()
             .map_err(|why: toml_edit::TomlError| invalid(why.message().to_owned()))?,
         members,

@@ -1,10 +1,11 @@
 //! Compares two texts line by line.
 
 use ha_config::redact;
+use similar::{ChangeTag, TextDiff};
+use std::time::Duration;
 
-/// The maximum length of the changed region for a line-by-line diff. A longer region is shown as
-/// entirely replaced.
-const DIFF_MAX: usize = 1500;
+/// After this time, the regions that remain to be compared are shown as entirely replaced.
+const DIFF_TIMEOUT: Duration = Duration::from_secs(2);
 /// The unchanged lines to show on each side of a change.
 const CONTEXT: usize = 3;
 
@@ -15,14 +16,15 @@ pub fn diff_lines<'a>(old: Option<&'a str>, new: &'a str) -> Vec<(char, &'a str)
         return new.into_iter().map(|line| (' ', line)).collect();
     };
     let old: Vec<&str> = old.lines().collect();
-    let same = |(a, b): &(&&str, &&str)| a == b;
-    let head = old.iter().zip(&new).take_while(same).count();
-    let (a, b) = (&old[head..], &new[head..]);
-    let tail = a.iter().rev().zip(b.iter().rev()).take_while(same).count();
-    let (a, b) = (&a[..a.len() - tail], &b[..b.len() - tail]);
-    let mut lines: Vec<(char, &str)> = new[..head].iter().map(|line| (' ', *line)).collect();
-    lines.extend(diff_by_lcs(a, b));
-    lines.extend(new[new.len() - tail..].iter().map(|line| (' ', *line)));
+    let diff = TextDiff::configure()
+        .timeout(DIFF_TIMEOUT)
+        .diff_slices(&old, &new);
+    let changes = diff.ops().iter().flat_map(|op| op.iter_changes(&old, &new));
+    let mut lines = Vec::from_iter(changes.map(|change| match change.tag() {
+        ChangeTag::Equal => (' ', change.value()),
+        ChangeTag::Delete => ('-', change.value()),
+        ChangeTag::Insert => ('+', change.value()),
+    }));
     align(&mut lines);
     lines
 }
@@ -53,41 +55,6 @@ fn align(lines: &mut [(char, &str)]) {
         lines[best..best + len].iter_mut().for_each(|l| l.0 = sign);
         (start, settled) = (best + len, best + len);
     }
-}
-
-/// Computes the diff of the changed region by longest common subsequence.
-fn diff_by_lcs<'a>(a: &[&'a str], b: &[&'a str]) -> Vec<(char, &'a str)> {
-    if a.len().max(b.len()) > DIFF_MAX {
-        let gone = a.iter().map(|line| ('-', *line));
-        return gone.chain(b.iter().map(|line| ('+', *line))).collect();
-    }
-    let wide = b.len() + 1;
-    let mut common = vec![0_u16; (a.len() + 1) * wide];
-    for i in (0..a.len()).rev() {
-        for j in (0..b.len()).rev() {
-            common[i * wide + j] = if a[i] == b[j] {
-                common[(i + 1) * wide + j + 1] + 1
-            } else {
-                common[(i + 1) * wide + j].max(common[i * wide + j + 1])
-            };
-        }
-    }
-    let (mut i, mut j, mut lines) = (0, 0, Vec::new());
-    while i < a.len() || j < b.len() {
-        if i < a.len() && j < b.len() && a[i] == b[j] {
-            lines.push((' ', a[i]));
-            (i, j) = (i + 1, j + 1);
-        } else if j == b.len()
-            || (i < a.len() && common[(i + 1) * wide + j] >= common[i * wide + j + 1])
-        {
-            lines.push(('-', a[i]));
-            i += 1;
-        } else {
-            lines.push(('+', b[j]));
-            j += 1;
-        }
-    }
-    lines
 }
 
 /// The lines of a configuration without credentials, unless hiding them joins lines. A comment is

@@ -12,11 +12,11 @@ const OFF: &str = "off";
 /// The default for a new webhook, whose format the user chooses in the same form.
 const AUTO: &str = "auto";
 
-pub(crate) fn offer_for_new(form: EditForm, draft: &Draft, kind: ChannelKind) -> EditForm {
+pub(crate) fn offer_for_new(form: EditForm, kind: ChannelKind) -> EditForm {
     match kind {
         ChannelKind::PagerDuty => form,
-        ChannelKind::Webhook => with_field(form, draft, AUTO, false),
-        _ => with_field(form, draft, DAILY, true),
+        ChannelKind::Webhook => with_field(form, AUTO, false),
+        _ => with_field(form, DAILY, true),
     }
 }
 
@@ -29,18 +29,10 @@ pub(crate) fn offer(form: EditForm, draft: &Draft, name: &str) -> Result<EditFor
         .get(KEY)
         .and_then(toml_edit::Item::as_str)
         .unwrap_or(OFF);
-    Ok(with_field(
-        form,
-        draft,
-        value,
-        channel.get("mail").is_some(),
-    ))
+    Ok(with_field(form, value, channel.get("mail").is_some()))
 }
 
-fn with_field(mut form: EditForm, draft: &Draft, value: &str, is_mail: bool) -> EditForm {
-    if draft.members.lacks_channel_tests {
-        return form;
-    }
+fn with_field(mut form: EditForm, value: &str, is_mail: bool) -> EditForm {
     let auto = (value == AUTO).then_some((AUTO, "Weekly for Teams, otherwise never"));
     let choices = auto
         .into_iter()

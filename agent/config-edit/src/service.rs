@@ -33,14 +33,11 @@ pub fn form(draft: &Draft, name: &str) -> Result<EditForm> {
     let (_, frontend) = find(draft, name)?;
     let ports = ports_field().value(ports::show(&frontend.listeners));
     let shown = draft.config.display_names.service_name(name);
-    let mut form = EditForm::new(format!("Change service {shown}"), vec![ports]);
-    if !draft.members.lacks_display_names {
-        let field = Field::new("display_name", "Name", Input::Text)
-            .value(shown)
-            .help(format!("Commands and metrics keep the identifier {name}."))
-            .keys(&["frontend.display_name"]);
-        form.fields.insert(0, field);
-    }
+    let display_name = Field::new("display_name", "Name", Input::Text)
+        .value(shown)
+        .help(format!("Commands and metrics keep the identifier {name}."))
+        .keys(&["frontend.display_name"]);
+    let mut form = EditForm::new(format!("Change service {shown}"), vec![display_name, ports]);
     let Ok(at) = draft.backend(&frontend.backend) else {
         return Ok(form);
     };
@@ -119,11 +116,12 @@ pub fn change(draft: &mut Draft, name: &str, input: &Filled) -> Result<()> {
         }
     }
     if input.is_changed("stick_table") {
-        match backend
-            .get("persistence")
-            .map(|p| p.get("group").map_or("table", |_| "group"))
-        {
-            Some(key) => tree::set(&mut backend["persistence"], key, input.toml("stick_table")),
+        match backend.get("persistence") {
+            Some(_) => tree::set(
+                &mut backend["persistence"],
+                "table",
+                input.toml("stick_table"),
+            ),
             None if input.get("stick_table").is_empty() => {}
             None => return Err(Place::Field("sticky").error("a stick table needs a duration")),
         }

@@ -231,12 +231,6 @@ mod tests {
         let mut text = format!("[cluster]\non_quorum_loss = 'serve'\npromise = '5s'\n{VIP}");
         let chosen = [("timing", "wan"), ("failover_timeout", "")];
         let mut values = Values::from(chosen.map(|(k, v)| (k.to_owned(), v.to_owned())));
-        let upgrading = Members::default().at_version(4);
-        assert!(
-            Job::ChangeSetting(Setting::Timing)
-                .edit(&text, &upgrading, &values, 0)
-                .is_err()
-        );
         for (setting, policy, timing, timeout_secs) in [
             (Setting::Timing, Stop, None, 5),
             (

@@ -5,7 +5,6 @@ use crate::form::{EditForm, Field, Filled, Input, Place, Result, one_of, words};
 use crate::service::ports_field;
 use crate::{ports, service_name, tree};
 use ha_config_profiles::{Profile, Setting, SettingKind};
-use ha_core::model::DisplayNames;
 use std::collections::BTreeSet;
 use toml_edit::{DocumentMut, Item};
 
@@ -149,25 +148,12 @@ fn render(profile: Profile, input: &Filled) -> Result<DocumentMut> {
 }
 
 pub fn add(draft: &mut Draft, profile: &str, input: &Filled) -> Result<()> {
-    let mut template = render(find(profile)?, input)?;
-    if draft.members.lacks_display_names {
-        remove_display_names(template.as_item_mut());
-    }
+    let template = render(find(profile)?, input)?;
     match input.get("failover_only") {
         "" => add_balanced(draft, profile, template.as_item(), input)?,
         _ => add_local(draft, template.as_item(), input.get("virtual_ip")),
     }
     Ok(())
-}
-
-fn remove_display_names(template: &mut Item) {
-    for table in ["frontend", "backend"] {
-        for at in 0..names(template, table).len() {
-            for key in DisplayNames::KEYS {
-                tree::set(&mut template[table][at], key, None);
-            }
-        }
-    }
 }
 
 fn add_local(draft: &mut Draft, template: &Item, virtual_ip: &str) {
@@ -184,16 +170,14 @@ fn add_local(draft: &mut Draft, template: &Item, virtual_ip: &str) {
 fn add_balanced(draft: &mut Draft, profile: &str, template: &Item, input: &Filled) -> Result<()> {
     let typed = input.get("name");
     let identifier = service_name::identifier(draft, typed)?;
-    let (name, is_outdated) = (identifier.as_str(), draft.members.lacks_display_names);
+    let name = identifier.as_str();
     if name != typed {
-        draft.notes.push(match is_outdated {
-            true => format!("the service is called {name}, because the cluster cannot store a display name until every node has been upgraded"),
-            false => format!("commands and metrics use the identifier {name}"),
-        });
+        draft
+            .notes
+            .push(format!("commands and metrics use the identifier {name}"));
     }
     // The template's names stay unless the user has replaced the suggested one.
     let display_name = |table: &str, own: String| match table {
-        _ if is_outdated => None,
         _ if !own.is_empty() && (typed == profile || table == "backend") => Some(own),
         "frontend" if names(template, table).len() > 1 => Some(service_name::of_part(typed, &own)),
         _ => (name != typed).then(|| typed.to_owned()),
@@ -231,11 +215,6 @@ fn add_balanced(draft: &mut Draft, profile: &str, template: &Item, input: &Fille
                 );
             } else {
                 set_servers(&mut copy, input.get("servers"), &draft.members.nodes)?;
-            }
-            if draft.members.lacks_avoid_hung && copy.get("avoid_hung").is_some() {
-                tree::set(&mut copy, "avoid_hung", None);
-                let backend = tree::text(&copy, "name");
-                draft.notes.push(format!("clients of backend {backend} will stay on a server that hangs: add `avoid_hung = true` to it after every node has been upgraded"));
             }
             let stick_table = copy
                 .get("persistence")

@@ -17,6 +17,7 @@ pub use runtime_socket::RuntimeSocket;
 pub use web::WebConfig;
 
 use self::platform::{INTERFACE_REMEDY, is_absolute, is_interface_name, path_remedy};
+use crate::old_keys;
 use crate::problems::{Checker, Problems};
 use crate::values::NAME_REMEDY;
 use action::RawAction;
@@ -95,8 +96,6 @@ pub(crate) struct RawAgent {
     gateway: Option<Spanned<toml::Value>>,
     /// Response to an IP address conflict: `"defend"` or `"yield"`. Default: `"defend"`.
     on_conflict: Option<Spanned<String>>,
-    /// Alias of `on_conflict`.
-    on_claim: Option<Spanned<String>>,
     /// As VIP owner, refuse connections to failed nodes. Default: `false`.
     #[serde(default)]
     answer_for_dead: bool,
@@ -244,6 +243,11 @@ impl AgentConfig {
             );
             return checker.finish(None);
         }
+        let text = &old_keys::convert(&mut checker);
+        if checker.has_problems() {
+            return checker.finish(None);
+        }
+        let mut checker = Checker::new(file, text);
         let raw: RawAgent = match toml::from_str(text) {
             Ok(raw) => raw,
             Err(e) => {
@@ -306,14 +310,9 @@ impl AgentConfig {
         };
         let modes = platform::VIP_MODES;
         let vip = checker.choice("vip", raw.vip.as_ref(), modes, modes[0].1);
-        let names = [
-            ("on_conflict", &raw.on_conflict),
-            ("on_claim", &raw.on_claim),
-        ];
-        let on_conflict = checker.aliased("", names);
         let on_claim = checker.choice(
-            &on_conflict.key,
-            on_conflict.value,
+            "on_conflict",
+            raw.on_conflict.as_ref(),
             &[
                 ("defend", ConflictPolicy::Defend),
                 ("yield", ConflictPolicy::Yield),

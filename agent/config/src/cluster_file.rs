@@ -25,13 +25,13 @@ mod virtual_ip;
 
 pub use check::kind_options;
 pub use direct::{direct_line, direct_owner_problem};
-pub use directory::controller_in_old_syntax;
 pub use display_names::DISPLAY_NAME_MAX;
 pub use survivors::leaving_serve_problems;
 
 use crate::backup_schedule::{self, RawBackupSchedule};
 use crate::bounded_list::BoundedList;
 use crate::document::{Leaf, leaves};
+use crate::old_keys;
 use crate::problems::{Checker, Problems};
 use backend::{BACKENDS_MAX, RawBackend};
 use cluster::RawClusterTable;
@@ -114,16 +114,14 @@ pub(crate) struct RawCluster {
     #[serde(default)]
     hook: BoundedList<RawHook, HOOKS_MAX>,
     /// Up to 64 responses to events.
-    trigger: Option<BoundedList<RawTrigger, TRIGGERS_MAX>>,
-    /// Alias of `trigger`.
-    when: Option<BoundedList<RawTrigger, TRIGGERS_MAX>>,
+    #[serde(default)]
+    trigger: BoundedList<RawTrigger, TRIGGERS_MAX>,
     /// Up to 32 connectivity checks.
     #[serde(default)]
     mesh: BoundedList<RawMesh, MESHES_MAX>,
     /// Up to 32 checks for configuration drift.
-    consistency_check: Option<BoundedList<RawConsistencyCheck, CONSISTENCY_CHECKS_MAX>>,
-    /// Alias of `consistency_check`.
-    same: Option<BoundedList<RawConsistencyCheck, CONSISTENCY_CHECKS_MAX>>,
+    #[serde(default)]
+    consistency_check: BoundedList<RawConsistencyCheck, CONSISTENCY_CHECKS_MAX>,
     /// Up to 32 notification channels.
     #[serde(default)]
     notify: BoundedList<RawNotify, NOTIFIES_MAX>,
@@ -138,6 +136,11 @@ pub fn parse_cluster(file: &str, text: &str) -> Result<ClusterFile, Problems> {
     if !text_fits(&mut checker) {
         return checker.finish(None);
     }
+    let text = &old_keys::convert(&mut checker);
+    if checker.has_problems() {
+        return checker.finish(None);
+    }
+    let mut checker = Checker::new(file, text);
     let raw: RawCluster = match toml::from_str(text) {
         Ok(raw) => raw,
         Err(e) => {
@@ -145,26 +148,7 @@ pub fn parse_cluster(file: &str, text: &str) -> Result<ClusterFile, Problems> {
             return checker.finish(None);
         }
     };
-    let names = [("trigger", &raw.trigger), ("when", &raw.when)];
-    let triggers = checker.aliased_at("", names, |list| {
-        list.first().map_or(0, |t| t.name.span().start)
-    });
-    let names = [
-        ("consistency_check", &raw.consistency_check),
-        ("same", &raw.same),
-    ];
-    let consistency = checker.aliased_at("", names, |list| {
-        list.first().map_or(0, |t| t.name.span().start)
-    });
-    let aliased_counts = [
-        (triggers.key.as_str(), triggers.found(), TRIGGERS_MAX),
-        (
-            consistency.key.as_str(),
-            consistency.found(),
-            CONSISTENCY_CHECKS_MAX,
-        ),
-    ];
-    if !counts_fit(&mut checker, &raw, aliased_counts) {
+    if !counts_fit(&mut checker, &raw) {
         return checker.finish(None);
     }
     checker.unique("virtual_ip.name", raw.virtual_ip.iter().map(|v| &v.name));
@@ -172,15 +156,10 @@ pub fn parse_cluster(file: &str, text: &str) -> Result<ClusterFile, Problems> {
     checker.unique("backend.name", raw.backend.iter().map(|b| &b.name));
     checker.unique("group.name", raw.group.iter().map(|g| &g.name));
     checker.unique("hook.name", raw.hook.iter().map(|h| &h.name));
-    checker.unique(
-        &format!("{}.name", triggers.key),
-        triggers.tables().iter().map(|w| &w.name),
-    );
+    checker.unique("trigger.name", raw.trigger.iter().map(|t| &t.name));
     checker.unique("mesh.name", raw.mesh.iter().map(|m| &m.name));
-    checker.unique(
-        &format!("{}.name", consistency.key),
-        consistency.tables().iter().map(|s| &s.name),
-    );
+    let names = raw.consistency_check.iter().map(|c| &c.name);
+    checker.unique("consistency_check.name", names);
     checker.unique("notify.name", raw.notify.iter().map(|n| &n.name));
     let virtual_ips = virtual_ip::parse_all(&mut checker, &raw.virtual_ip);
     let mut backends: Vec<Backend> = raw
@@ -211,8 +190,11 @@ pub fn parse_cluster(file: &str, text: &str) -> Result<ClusterFile, Problems> {
     );
     group::check_direct_member_use(&mut checker, &raw.frontend, &groups, &backends);
     server::check_tracking(&mut checker, &raw.backend, &backends);
-    let trigger = |raw| trigger::parse(&mut checker, &triggers.key, raw, &backends);
-    let parsed_triggers = triggers.tables().iter().filter_map(trigger).collect();
+    let triggers = raw
+        .trigger
+        .iter()
+        .filter_map(|t| trigger::parse(&mut checker, t, &backends))
+        .collect();
     frontend::check_port_overlap(&mut checker, &raw.frontend, &frontends);
     virtual_ip::check_local_ports(&mut checker, &raw.virtual_ip, &virtual_ips, &frontends);
     virtual_ip::check_routed(&mut checker, &raw.virtual_ip, &frontends);
@@ -226,10 +208,10 @@ pub fn parse_cluster(file: &str, text: &str) -> Result<ClusterFile, Problems> {
         .iter()
         .map(|m| mesh::parse(&mut checker, m))
         .collect();
-    let checks = consistency
-        .tables()
+    let checks = raw
+        .consistency_check
         .iter()
-        .filter_map(|s| consistency_check::parse(&mut checker, &consistency.key, s))
+        .filter_map(|s| consistency_check::parse(&mut checker, s))
         .collect();
     let notifies = raw
         .notify
@@ -253,7 +235,7 @@ pub fn parse_cluster(file: &str, text: &str) -> Result<ClusterFile, Problems> {
         backends,
         groups,
         hooks,
-        triggers: parsed_triggers,
+        triggers,
         meshes,
         consistency_checks: checks,
         notifies,
@@ -383,11 +365,7 @@ fn text_fits(checker: &mut Checker<'_>) -> bool {
 }
 
 /// Checks the totals over the whole file before the tables are validated.
-fn counts_fit(
-    checker: &mut Checker<'_>,
-    raw: &RawCluster,
-    aliased: [(&str, usize, usize); 2],
-) -> bool {
+fn counts_fit(checker: &mut Checker<'_>, raw: &RawCluster) -> bool {
     let listeners = raw.frontend.iter().map(|f| f.listeners.get_ref().found());
     let pins = raw.backend.iter().flat_map(|b| b.pin.iter());
     let pins = pins.map(|p| p.clients.get_ref().all().len());
@@ -440,13 +418,15 @@ fn counts_fit(
         ("group.member.clients", geo_networks.sum(), NETWORKS_MAX),
         ("frontend.allow and deny", filtered.sum(), NETWORKS_MAX),
         ("notify", raw.notify.found(), NOTIFIES_MAX),
+        ("trigger", raw.trigger.found(), TRIGGERS_MAX),
+        (
+            "consistency_check",
+            raw.consistency_check.found(),
+            CONSISTENCY_CHECKS_MAX,
+        ),
     ];
     let mut fit = true;
-    for (key, found, max) in counted
-        .into_iter()
-        .chain(aliased)
-        .filter(|(_, n, max)| n > max)
-    {
+    for (key, found, max) in counted.into_iter().filter(|(_, n, max)| n > max) {
         checker.problem(
             0,
             key,

@@ -15,13 +15,6 @@ pub(crate) struct Leaf {
     pub probe: String,
 }
 
-impl Leaf {
-    /// Whether `table` is the outermost key.
-    pub(crate) fn is_in(&self, table: &str) -> bool {
-        self.probe.starts_with(&format!("{table:?}="))
-    }
-}
-
 /// Returns the leaves in the order of the text. A document with a syntax error has none.
 pub(crate) fn leaves(text: &str) -> Vec<Leaf> {
     let mut found = Vec::new();

@@ -1,7 +1,7 @@
 //! Parses and validates `agent.toml` and `cluster.toml`.
 //!
 //! ```text
-//!   text --toml--> raw tables (with positions) --parse--> model, or Problems
+//!   text --old_keys--> text --toml--> raw tables (with positions) --parse--> model, or Problems
 //! ```
 //!
 //! All problems of a file are reported at once, each with its line, key and remedy. The defaults
@@ -15,10 +15,8 @@ mod bounded_list;
 pub mod cluster_file;
 mod defaults;
 mod document;
-mod garbled;
-mod mistakes;
 pub mod month;
-mod new_syntax;
+mod old_keys;
 mod problems;
 mod redact;
 pub mod time_text;
@@ -39,7 +37,7 @@ pub use cluster_file::{
     ClusterFile, direct_line, direct_owner_problem, leaving_serve_problems, parse_cluster,
 };
 pub use defaults::default_values;
-pub use new_syntax::new_syntax_problems;
+pub use old_keys::{OLD_KEYS, with_current_keys};
 pub use problems::{PROBLEMS_MAX, Problem, Problems};
 pub use redact::redact;
 pub use timing_text::with_timing;
@@ -113,6 +111,7 @@ pub fn check(agent: Option<&Path>, cluster: Option<&Path>) -> Vec<Problem> {
 
 /// A file without a timing keeps that of a running cluster, so only `init` can refuse it.
 fn native_problems(file: &str, text: &str, parsed: &ClusterFile) -> Vec<Problem> {
+    let text = &with_current_keys(text);
     let leaves = document::leaves(text);
     let problem = |setting: &Unsupported| {
         let is_cause = |value: &str| match setting {

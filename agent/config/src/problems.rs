@@ -1,9 +1,10 @@
 //! Collects the problems of one file, with a bound on their number and length.
 
-use crate::mistakes::{self, BACKSLASH_REMEDY, has_escaped_path};
 use crate::units::{NOT_A_DURATION, NOT_A_SIZE, TOO_LONG};
-use ha_core::base::text::{abbreviated, printable};
+use ha_core::base::text::{self, abbreviated, printable};
+use regex::Regex;
 use std::fmt;
+use std::sync::LazyLock;
 use toml::Spanned;
 
 /// One error in a configuration file.
@@ -54,6 +55,8 @@ const KEY_SHOWN: usize = 80;
 const MESSAGE_SHOWN: usize = 1000;
 /// No spelling is suggested for a longer key.
 const TYPO_MAX: usize = 40;
+
+pub(crate) const BACKSLASH_REMEDY: &str = r"a backslash in double quotes starts an escape, such as \t for a tab: write a Windows path in single quotes, as in 'C:\ProgramData'";
 
 /// Collects the problems that the parsers of the tables find in one file.
 pub(crate) struct Checker<'a> {
@@ -132,17 +135,7 @@ impl<'a> Checker<'a> {
         let key = key.trim().trim_matches(['[', ']']);
         let key = cut(if key.is_empty() { "syntax" } else { key }, KEY_SHOWN);
         let message = cut(&e.message().replace('\n', " "), MESSAGE_SHOWN);
-        if let Some((found, remedy)) = mistakes::explain(whole_line, &message) {
-            return self.problem(at, &key, found, remedy);
-        }
-        let span = e.span().unwrap_or_default();
-        let is_parent = self
-            .text
-            .get(span.end..)
-            .is_some_and(|rest| rest.starts_with('.'));
-        let spanned = self.text.get(span).unwrap_or("");
-        let remedy = mistakes::type_remedy(whole_line, spanned, is_parent, &message)
-            .unwrap_or_else(|| remedy_for(&message));
+        let remedy = remedy_for(&message, whole_line);
         // The remedy lists the valid keys.
         let found = message.split(", expected").next().unwrap_or(&message);
         let found = found.replacen("unknown field", "unknown key", 1);
@@ -218,13 +211,7 @@ impl<'a> Checker<'a> {
 
 /// Joins the first [`NAMES_SHOWN`] names and counts the rest.
 pub(crate) fn listed<'s>(names: impl ExactSizeIterator<Item = &'s str>) -> String {
-    let more = names.len().saturating_sub(NAMES_SHOWN);
-    let shown: Vec<String> = names.take(NAMES_SHOWN).map(|name| cut(name, 63)).collect();
-    let mut text = shown.join(", ");
-    if more > 0 {
-        text += &format!(" and {more} more");
-    }
-    text
+    text::listed(names.map(|name| cut(name, 63)), NAMES_SHOWN)
 }
 
 /// Truncates a text to `max_chars` characters and escapes its control characters.
@@ -232,8 +219,19 @@ fn cut(text: &str, max_chars: usize) -> String {
     printable(&abbreviated(text, max_chars)).into_owned()
 }
 
-/// Derives a remedy from the TOML parser's message.
-fn remedy_for(message: &str) -> String {
+/// Whether the text has a Windows path in double quotes in which a backslash is a valid escape, as
+/// in `"C:\temp\new"`. The TOML parser accepts it with another meaning.
+pub(crate) fn has_escaped_path(text: &str) -> bool {
+    static PATH: LazyLock<Regex> = LazyLock::new(|| {
+        let start = r#""(?:(?:[^"\\]|\\.)*?[ =])?(?:[A-Za-z]:|\\\\|\.|%[A-Za-z]+%)"#;
+        let escape = r#"(?:[^"\\]|\\\\)*\\[befnrtuUx][A-Za-z0-9]"#;
+        Regex::new(&format!("{start}{escape}")).expect("the pattern is constant")
+    });
+    text.contains('\\') && PATH.is_match(text)
+}
+
+/// Derives a remedy from the TOML parser's message about `line`.
+fn remedy_for(message: &str, line: &str) -> String {
     let quoted: Vec<&str> = message.split('`').skip(1).step_by(2).collect();
     if message.starts_with("unknown field") || message.starts_with("unknown variant") {
         let (wrong, known) = quoted.split_first().unwrap_or((&"", &[]));
@@ -266,5 +264,46 @@ fn remedy_for(message: &str) -> String {
     if message.starts_with("duplicate key") {
         return "keep one of the two".to_owned();
     }
-    "see docs/reference/configuration.md for the syntax of this file".to_owned()
+    if let Some((found, expected)) = message.rsplit_once(", expected ")
+        && (found.starts_with("invalid type") || found.starts_with("invalid value"))
+    {
+        return format!("write {}", in_toml_terms(expected, line));
+    }
+    if line.contains('\\')
+        && ["escape", "unicode", "basic string"]
+            .iter()
+            .any(|part| message.contains(part))
+    {
+        return BACKSLASH_REMEDY.to_owned();
+    }
+    // The parser does not name these characters, and an editor hardly shows them.
+    if let Some(c) = line
+        .chars()
+        .find(|c| "“”„‘’‚«»\u{a0}\u{202f}\u{200b}\x1b".contains(*c))
+    {
+        return format!(
+            "the line has the character {c} (U+{:04X}): type it again with straight quotes and ordinary spaces",
+            u32::from(c)
+        );
+    }
+    "a text, an address, a duration or a port range needs quotes; see docs/reference/configuration.md for the syntax of this file".to_owned()
+}
+
+/// Translates the name of the Rust type that the parser expected in `line`.
+fn in_toml_terms<'a>(expected: &'a str, line: &str) -> &'a str {
+    match expected {
+        _ if line.trim_start().starts_with('[') => {
+            "[[double brackets]] for a table that can repeat and [single brackets] for any other, below the table that it belongs to"
+        }
+        "a list" | "a sequence" => "a list in square brackets, with commas between its items",
+        "a string" | "path string" => "a text in quotes",
+        "a boolean" => "true or false, without quotes",
+        "u8" | "u16" | "u32" | "u64" | "usize" | "i32" | "i64" => {
+            "a whole number in the range of this key, without quotes"
+        }
+        _ if expected == "a map" || expected.starts_with("struct ") => {
+            "a table, such as { key = value }"
+        }
+        _ => expected,
+    }
 }

@@ -12,17 +12,7 @@ use toml_parser::lexer::TokenKind;
 
 const MASK: &str = "[hidden]";
 /// The keys of an `[[action]]` that are shown. A misspelt `command` is not among them.
-const ACTION_KEYS: [&str; 9] = [
-    "name",
-    "service",
-    "ports",
-    "timeout",
-    "user",
-    "directory",
-    "idempotent",
-    "manual",
-    "by_hand",
-];
+const ACTION_KEYS: [&str; 6] = ["name", "service", "ports", "timeout", "user", "directory"];
 
 /// Returns the file without credentials and comments. A file with a syntax error is withheld.
 pub fn redact(text: &str) -> String {
@@ -63,6 +53,8 @@ fn collect<'a>(
             }
         }
         DeValue::Array(items) => items.iter().for_each(|item| collect(path, item, edits)),
+        // A flag cannot hold a credential.
+        DeValue::Boolean(_) => {}
         other => {
             let hidden = hidden(path, other.as_str().unwrap_or_default());
             edits.extend(hidden.map(|text| (value.span(), format!("{text:?}"))));

@@ -2,7 +2,6 @@
 
 use super::*;
 
-mod aliases;
 mod balancing;
 mod checks;
 mod direct;
@@ -12,11 +11,12 @@ mod logs;
 mod mesh;
 pub(crate) mod modes;
 mod names;
+mod old_defaults;
+mod old_keys;
 mod profiles;
 mod remedies;
 mod routed;
 mod saved_files;
-mod stored_defaults;
 mod survivors;
 mod triggers;
 
@@ -34,7 +34,7 @@ backend = "ts"
 [[backend]]
 name = "ts"
 balance = "roundrobin"
-persistence = { by = "client-ip", expire = "30m", group = "mfp" }
+persistence = { by = "client-ip", expire = "30m", table = "mfp" }
 check = { tcp = 5022, inter = "5s", fall = 3, rise = 2 }
 on_down = "purge"
 [[backend.server]]
@@ -154,7 +154,7 @@ const BROKEN_CLUSTERS: &[Broken] = &[
     ("[5012, \"5014-5019\", 5022]", "[0]", 10, "frontend.listeners", "0", "1 to 65535"),
     ("[5012, \"5014-5019\", 5022]", "[\"5019-5014\"]", 10, "frontend.listeners", "5019-5014", "range"),
     ("[5012, \"5014-5019\", 5022]", "[5015, \"5014-5019\"]", 10, "frontend.listeners", "overlaps", "once"),
-    ("[5012, \"5014-5019\", 5022]", "5012", 10, "listeners", "the integer `5012`", "[5012]"),
+    ("[5012, \"5014-5019\", 5022]", "5012", 10, "listeners", "the integer `5012`", "square brackets"),
     ("expire = \"30m\"", "expire = \"30 minutes\"", 15, "persistence", "30 minutes", ""),
     ("on_down = \"purge\"", "keepalive = \"10h\"", 17, "backend.keepalive", "10h", "1s to 9h"),
     ("on_down = \"purge\"", "keepalive = \"1ms\"", 17, "backend.keepalive", "1ms", "1s to 9h"),
@@ -180,7 +180,7 @@ const BROKEN_CLUSTERS: &[Broken] = &[
     ("timing = \"lan\"", "prefer = \"no de\"", 3, "cluster.prefer", "no de", "letters"),
     ("timing = \"lan\"", "timing = \"quick\"", 3, "cluster.timing", "quick", "fast"),
     ("timing = \"lan\"", "failback = \"auto\"", 3, "cluster.failback", "without `prefer`", "prefer"),
-    ("timing = \"lan\"", "promise = \"10ms\"", 3, "cluster.promise", "10ms", "300ms"),
+    ("timing = \"lan\"", "failover_timeout = \"10ms\"", 3, "cluster.failover_timeout", "10ms", "300ms"),
     ("name = \"site\"", "name = \"site", 2, "name", "", ""),
     ("weight = 1", "weight = 1\nweight = 2", 22, "weight", "duplicate key", "one of the two"),
     ("weight = 1", "weight = 1\n[[backend.server]]\nname = \"primary-1\"\nnode = \"n\"", 23, "backend.server.name", "second time", "unique name"),
@@ -207,9 +207,9 @@ fn each_broken_cluster_file_is_refused_with_line_and_remedy() {
 #[test]
 fn a_value_of_the_wrong_type_gets_the_right_form() {
     for (line, remedy) in [
-        ("[backend.server]", "[[backend.server]], in double"),
-        ("[[backend.check]]\nport = 1", "[backend.check], in single"),
-        ("[frontend.stick]", "the table of its frontend"),
+        ("[backend.server]", "[[double brackets]]"),
+        ("[[backend.check]]\nport = 1", "[single brackets]"),
+        ("[frontend.stick]", "below the table"),
         ("check = 'tcp'", "a table"),
         ("retries = '3'", "a whole number"),
         ("retries = -3", "in the range"),
@@ -355,8 +355,8 @@ fn an_interface_is_one_for_all_virtual_ips_or_one_for_each() {
         ("gateway = \"router\"", "gateway", "10.0.0.254"),
         ("gateway = [1]", "gateway", "10.0.0.254"),
         (
-            "on_claim = \"give-up\"",
-            "on_claim",
+            "on_conflict = \"give-up\"",
+            "on_conflict",
             "\"defend\", \"yield\"",
         ),
     ];

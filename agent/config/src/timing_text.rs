@@ -1,5 +1,6 @@
 //! Writes the timing into the text of a `cluster.toml`, and keeps its comments and layout.
 
+use crate::old_keys::with_current_keys;
 use crate::units::ConfigDuration;
 use ha_core::base::time::format_duration;
 use ha_core::model::{Timing, TimingSettings};
@@ -16,33 +17,33 @@ struct File {
 struct Keys {
     timing: Option<String>,
     failover_timeout: Option<ConfigDuration>,
-    promise: Option<ConfigDuration>,
 }
 
-/// Returns a text from which `init` would derive `settings`. Only the keys that differ are written,
-/// and an invalid file is returned unchanged.
+/// Returns a text from which `init` would derive `settings`. Only the values that differ are
+/// written. A file that needs no change, or is invalid, is returned as it is.
 pub fn with_timing(text: &str, settings: TimingSettings) -> String {
-    let mut text = text.to_owned();
-    let Ok(File { cluster }) = toml::from_str(&text) else {
-        return text;
-    };
-    let (key, timeout) = match cluster.promise {
-        Some(timeout) => ("promise", Some(timeout)),
-        None => ("failover_timeout", cluster.failover_timeout),
-    };
-    if timeout.map_or(settings.timing.failover_timeout(), |t| t.0) != settings.failover_timeout {
-        text = with_cluster_key(&text, key, &format_duration(settings.failover_timeout))
-            .unwrap_or(text);
-    }
-    if cluster
+    changed(with_current_keys(text), settings).unwrap_or_else(|| text.to_owned())
+}
+
+fn changed(mut text: String, settings: TimingSettings) -> Option<String> {
+    let File { cluster } = toml::from_str(&text).ok()?;
+    let timeout = cluster
+        .failover_timeout
+        .map_or(settings.timing.failover_timeout(), |t| t.0);
+    let timing = cluster
         .timing
         .as_deref()
-        .unwrap_or(Timing::default().word())
-        != settings.timing.word()
-    {
-        text = with_cluster_key(&text, "timing", settings.timing.word()).unwrap_or(text);
+        .unwrap_or(Timing::default().word());
+    let has_other_timeout = timeout != settings.failover_timeout;
+    let has_other_timing = timing != settings.timing.word();
+    if has_other_timeout {
+        let timeout = format_duration(settings.failover_timeout);
+        text = with_cluster_key(&text, "failover_timeout", &timeout)?;
     }
-    text
+    if has_other_timing {
+        text = with_cluster_key(&text, "timing", settings.timing.word())?;
+    }
+    (has_other_timeout || has_other_timing).then_some(text)
 }
 
 /// Sets a key of `[cluster]` to a string.

@@ -1,6 +1,5 @@
 //! Value types and validation that several tables share.
 
-use crate::bounded_list::BoundedList;
 use crate::problems::{Checker, listed};
 use crate::units::{ConfigDuration, parse_duration};
 use ha_core::base::network::{Network, ParseNetworkError};
@@ -60,61 +59,7 @@ impl RawNetworks {
     }
 }
 
-/// A value, or its absence, with the name under which the file sets it.
-pub(crate) struct Aliased<'a, T> {
-    /// The full key, such as `cluster.failover_timeout`.
-    pub key: String,
-    pub value: Option<&'a T>,
-}
-
-impl<'a, T, const MAX: usize> Aliased<'a, BoundedList<T, MAX>> {
-    /// The tables of an array, up to its limit.
-    pub fn tables(&self) -> &'a [T] {
-        self.value.map_or(&[], |list| &list[..])
-    }
-
-    /// The number of tables in the file, which may exceed the limit.
-    pub fn found(&self) -> usize {
-        self.value.map_or(0, BoundedList::found)
-    }
-}
-
 impl Checker<'_> {
-    /// [`Checker::aliased_at`] for values that know their position.
-    pub(crate) fn aliased<'v, T>(
-        &mut self,
-        table: &str,
-        names: [(&str, &'v Option<Spanned<T>>); 2],
-    ) -> Aliased<'v, Spanned<T>> {
-        self.aliased_at(table, names, |value| value.span().start)
-    }
-
-    /// Chooses between the current and the older name of a key in `table`, which is empty at the
-    /// top level. Problems must name the returned key, because that is the one in the file.
-    ///
-    /// Setting both is a problem, which is reported at the byte offset that `at` returns.
-    pub(crate) fn aliased_at<'v, T>(
-        &mut self,
-        table: &str,
-        [(name, value), (old_name, old_value)]: [(&str, &'v Option<T>); 2],
-        at: impl Fn(&T) -> usize,
-    ) -> Aliased<'v, T> {
-        let full = |name: &str| match table {
-            "" => name.to_owned(),
-            _ => format!("{table}.{name}"),
-        };
-        if let (Some(_), Some(old_value)) = (value, old_value) {
-            let found = format!("both `{name}` and `{old_name}`");
-            let remedy = format!("use only `{name}`: `{old_name}` is its older name");
-            self.problem(at(old_value), &full(old_name), found, remedy);
-        }
-        let uses_old_name = value.is_none() && old_value.is_some();
-        Aliased {
-            key: full(if uses_old_name { old_name } else { name }),
-            value: value.as_ref().or(old_value.as_ref()),
-        }
-    }
-
     /// Returns the value that `known` has for the word in the file, or `default`.
     pub(crate) fn choice<T: Copy>(
         &mut self,

@@ -4,9 +4,8 @@ use crate::address_faults::MISTYPED;
 use crate::agent_file::{AgentConfig, RawAgent};
 use crate::cluster_file::{RawCluster, warn_of_damaged_ca, warn_of_direct_size};
 use crate::document::{Leaf, leaves};
-use crate::garbled;
-use crate::mistakes::{BACKSLASH_REMEDY, has_escaped_path};
-use crate::problems::Checker;
+use crate::old_keys::with_current_keys;
+use crate::problems::{BACKSLASH_REMEDY, Checker, has_escaped_path};
 use crate::units::NOT_A_DURATION;
 use ha_core::base::network::{StrayNetmask, is_mistyped_address};
 use ha_core::model::ForwardMode;
@@ -71,7 +70,9 @@ pub fn cluster_warnings(file: &str, text: &str, known: &NodeNames<'_>) -> Vec<St
 }
 
 fn warnings<Raw: DeserializeOwned>(file: &str, text: &str, known: &NodeNames<'_>) -> Vec<String> {
-    let (mut checker, leaves) = (Checker::new(file, text), leaves(text));
+    let text = &with_current_keys(text);
+    let mut checker = Checker::new(file, text);
+    let leaves = leaves(text);
     warn_of_bare_durations::<Raw>(&mut checker, &leaves);
     warn_of_misread_strings(&mut checker, &leaves);
     warn_of_other_case(&mut checker, &leaves, LABEL_KEYS, &known.labels);
@@ -135,11 +136,6 @@ fn warn_of_misread_strings(checker: &mut Checker<'_>, leaves: &[Leaf]) {
         {
             let found = format!("the netmask {value} as a separate entry");
             checker.problem(span.start, key, found, stray.remedy());
-        }
-        if let Some((found, meant)) = garbled::find(written) {
-            let found = format!("\"{found}\", which is probably a garbled \"{meant}\"");
-            let remedy = "correct the text; in PowerShell, save a configuration with --output-file instead of `>`";
-            checker.problem(span.start, key, found, remedy);
         }
         // PEM allows either line ending.
         if key != "ca" && written.contains("\r\n") && value.contains("\r\n") {

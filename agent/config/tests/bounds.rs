@@ -1,19 +1,15 @@
 //! Malicious files are parsed in bounded time and memory.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::disallowed_methods,
-    reason = "a test fails by panicking; it measures real time"
-)]
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use ha_config::cluster_file::FILE_MAX;
 use ha_config::{AgentConfig, parse_cluster};
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-/// Allows for a debug build on a busy machine: linear work takes a tenth of this.
+/// Processor time in a debug build. Linear work takes a fraction of this.
 const WITHIN: Duration = Duration::from_secs(2);
 /// Peak memory of one parse: 64 times the largest file.
 const MEMORY_MAX: usize = 64 << 20;
@@ -48,16 +44,34 @@ struct Cost {
     memory: usize,
 }
 
+/// The time for which this thread has run, which other processes do not lengthen.
+#[cfg(unix)]
+fn processor_time() -> Duration {
+    let mut time = libc::timespec {
+        tv_sec: 0,
+        tv_nsec: 0,
+    };
+    // SAFETY: `time` is valid for writes.
+    let status = unsafe { libc::clock_gettime(libc::CLOCK_THREAD_CPUTIME_ID, &raw mut time) };
+    assert_eq!(status, 0);
+    Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
+}
+
+/// The parser is the same on Windows, so only its memory is measured there.
+#[cfg(not(unix))]
+fn processor_time() -> Duration {
+    Duration::ZERO
+}
+
 fn measured<T>(read: impl FnOnce() -> T) -> (T, Cost) {
     let _alone = ALONE
         .lock()
         .unwrap_or_else(std::sync::PoisonError::into_inner);
-    ha_test_support::stalls::start();
     let before = NOW.load(Relaxed);
     PEAK.store(before, Relaxed);
-    let from = Instant::now();
+    let from = processor_time();
     let result = read();
-    let took = from.elapsed();
+    let took = processor_time() - from;
     let memory = PEAK.load(Relaxed).saturating_sub(before);
     (result, Cost { took, memory })
 }
@@ -181,6 +195,8 @@ fn hostile() -> Vec<(&'static str, String)> {
                 "{},".repeat(49_000)
             ),
         ),
+        ("old names", "[[when]]\n".repeat(49_000)),
+        ("both names", "[[when]]\n[[trigger]]\n".repeat(24_000)),
         ("the same table again", many("", "[a]\n", "")),
         ("the same key again", many("", "a=1\n", "")),
         (
@@ -256,15 +272,10 @@ fn a_hostile_file_costs_little_time_and_memory() {
             "{what}: {} bytes of problems",
             message.len()
         );
-        ha_test_support::assert_timing!(Latency, cost.took < WITHIN, "{what}: {:?}", cost.took);
+        assert!(cost.took < WITHIN, "{what}: {:?}", cost.took);
         assert!(cost.memory < MEMORY_MAX, "{what}: {} bytes", cost.memory);
         let (_, cost) = measured(|| drop(AgentConfig::parse("agent.toml", &text)));
-        ha_test_support::assert_timing!(
-            Latency,
-            cost.took < WITHIN,
-            "{what} as agent.toml: {:?}",
-            cost.took
-        );
+        assert!(cost.took < WITHIN, "{what} as agent.toml: {:?}", cost.took);
         assert!(cost.memory < MEMORY_MAX, "{what} as agent.toml");
     }
 }

@@ -102,7 +102,8 @@ impl Editor {
     }
 }
 
-/// The lines that occur more often in one file than in the other.
+/// The lines that occur more often in one file than in the other. A diff by position could show a
+/// neighbouring line as moved, and that line may hold the other program's password.
 fn difference(before: &TextFile, after: &TextFile) -> String {
     let only_in = |these: &TextFile, others: &TextFile, sign: char| {
         let mut others_have: BTreeMap<&[u8], usize> = BTreeMap::new();

@@ -26,14 +26,6 @@ fn cluster_value(draft: &Draft, key: &str) -> String {
     table.map(|t| tree::text(t, key)).unwrap_or_default()
 }
 
-/// The name under which the file has the failover timeout, if it has one.
-fn timeout_key(draft: &Draft) -> Option<&'static str> {
-    let table = draft.document.get("cluster")?;
-    ["failover_timeout", "promise"]
-        .into_iter()
-        .find(|key| table.get(*key).is_some())
-}
-
 pub(super) fn form(draft: &Draft) -> EditForm {
     let (timing, raised) = match draft.config.planned_timing.as_deref() {
         Some(&planned) => (planned.timing, raised_timeout(planned)),
@@ -49,7 +41,7 @@ pub(super) fn form(draft: &Draft) -> EditForm {
         Field::new("failover_timeout", "Failover timeout (optional)", Input::Text)
             .value(raised.unwrap_or_default())
             .help("A node can pause for about half of this time. If backups freeze your machines, enter 10s, the maximum: jobs then survive a freeze of about 5 s. In return, a power loss of the VIP owner stops all services for about 10 s, or about 20 s if a node must take over without quorum. A new timeout needs no restart.")
-            .keys(&["cluster.failover_timeout", "cluster.promise", "cluster.planned_failover_timeout"]),
+            .keys(&["cluster.failover_timeout", "cluster.planned_failover_timeout"]),
     ];
     let mut form = EditForm::new("Change the timing".to_owned(), fields);
     if draft.config.planned_timing.is_some() {
@@ -78,9 +70,6 @@ pub(super) fn change(draft: &mut Draft, input: &Filled) -> Result<()> {
         write(draft, timing, timeout.map(str::to_owned));
         draft.notes.push("The cluster keeps serving, and the nodes adopt the new failover timeout within seconds. The next page shows what remains to be done.".to_owned());
         return Ok(());
-    }
-    if draft.members.lacks_planned_timing {
-        return Err(Place::Form.error("the guided change needs the current ha-agent on every node: complete the upgrade, or set the quorum policy to \"Stop serving\" yourself, and set it back after the timing change"));
     }
     let table = cluster(draft);
     tree::set(
@@ -119,15 +108,15 @@ pub(super) fn remove_plan(draft: &mut Draft) {
 
 /// Without `timeout`, the timing gets its default.
 fn write(draft: &mut Draft, timing: Timing, timeout: Option<String>) {
-    let key = timeout_key(draft);
+    let has_key = !cluster_value(draft, "failover_timeout").is_empty();
     // Removing the key would keep the running value.
-    let default = key.map(|_| format_duration(timing.failover_timeout()));
+    let default = has_key.then(|| format_duration(timing.failover_timeout()));
     if timing != current_timing(draft) {
         tree::set(cluster(draft), "timing", Some(timing.word().into()));
     }
     tree::set(
         cluster(draft),
-        key.unwrap_or("failover_timeout"),
+        "failover_timeout",
         timeout.or(default).map(Into::into),
     );
 }
@@ -138,9 +127,9 @@ fn current_timing(draft: &Draft) -> Timing {
 
 /// A timeout that only repeats the default is left out, because it must follow a new timing.
 fn current_raised_timeout(draft: &Draft) -> Option<String> {
-    let text = cluster_value(draft, timeout_key(draft)?);
+    let text = cluster_value(draft, "failover_timeout");
     let default = current_timing(draft).failover_timeout();
-    (parse_duration(&text).ok() != Some(default)).then_some(text)
+    (!text.is_empty() && parse_duration(&text).ok() != Some(default)).then_some(text)
 }
 
 fn raised_timeout(settings: TimingSettings) -> Option<String> {

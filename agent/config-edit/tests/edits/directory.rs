@@ -90,5 +90,5 @@ fn reordering_the_controllers_keeps_the_groups_whatever_their_names() {
 fn controllers_are_stored_in_the_syntax_of_every_release() {
     let typed = [("servers", "ldaps://dc1/, [fd00::3]")];
     let text = edit(&configured().text, &typed, &[]).unwrap().text;
-    assert!(text.contains(r#"["dc1", "[fd00::3]:636"]"#), "{text}");
+    assert!(text.contains(r#"["ldaps://dc1/", "[fd00::3]"]"#), "{text}");
 }

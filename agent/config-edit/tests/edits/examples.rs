@@ -503,28 +503,25 @@ fn a_typed_name_gives_the_identifier_and_the_display_name() {
 }
 
 #[test]
-fn an_older_cluster_gets_a_service_without_display_names() {
-    let (job, old) = (add_service("dispatcher-suite"), members(SITE).at_version(3));
-    for failover_only in ["", "1"] {
-        let values = [("name", "Site 2"), ("failover_only", failover_only)];
-        let values = values.map(|(name, value)| (name.to_owned(), value.to_owned()));
-        let text = job.edit(SITE, &old, &values.into(), 0).unwrap().text;
-        assert!(text.contains("50809"), "{text}");
-        assert!(
-            !text.contains("display_name") && !text.contains("port_names"),
-            "{text}"
-        );
-    }
+fn a_new_service_avoids_hung_servers() {
+    let new = edit(
+        SITE,
+        &add_service("dispatcher-suite"),
+        &[("name", "second")],
+    )
+    .unwrap();
+    assert!(new.text.contains("avoid_hung"));
 }
 
 #[test]
-fn a_new_service_avoids_hung_servers_from_version_6() {
-    for (version, has_key) in [(5, false), (6, true)] {
-        let cluster = members(SITE).at_version(version);
-        let values = [("name".to_owned(), "second".to_owned())];
-        let edited = add_service("dispatcher-suite").edit(SITE, &cluster, &values.into(), 0);
-        assert_eq!(edited.unwrap().text.contains("avoid_hung"), has_key);
-    }
+fn an_edit_of_an_old_file_leaves_only_current_names() {
+    let old = "[cluster]\r\npromise = '5s' # backups\r\njournal.keep = '7d'\r\n";
+    let job = Job::ChangeSetting(ha_config_edit::Setting::Timing);
+    assert_eq!(edit(old, &job, &[]).unwrap().text, old);
+    assert_eq!(
+        edit(old, &job, &[("failover_timeout", "6s")]).unwrap().text,
+        "[cluster]\r\nfailover_timeout = \"6s\" # backups\r\nhistory.retention = '7d'\r\n"
+    );
 }
 
 #[test]
@@ -546,20 +543,18 @@ fn a_mail_server_gets_the_usual_port() {
 }
 
 #[test]
-fn new_email_and_teams_channels_are_tested_from_version_4() {
+fn new_email_and_teams_channels_are_tested() {
     let url = ("url", "https://h/a");
     let teams = [url, ("format", "teams"), ("test_interval", "off")];
-    for (kind, values, version, days) in [
-        (ChannelKind::Email, &MAIL[..], 4, Some(1)),
-        (ChannelKind::Email, &MAIL[..], 3, None),
-        (ChannelKind::Webhook, &teams[..1], 4, None),
-        (ChannelKind::Webhook, &teams[..2], 4, Some(7)),
-        (ChannelKind::Webhook, &teams[..2], 3, None),
-        (ChannelKind::Webhook, &teams[..], 4, None),
-        (ChannelKind::PagerDuty, &[("key", "k")], 4, None),
+    for (kind, values, days) in [
+        (ChannelKind::Email, &MAIL[..], Some(1)),
+        (ChannelKind::Webhook, &teams[..1], None),
+        (ChannelKind::Webhook, &teams[..2], Some(7)),
+        (ChannelKind::Webhook, &teams[..], None),
+        (ChannelKind::PagerDuty, &[("key", "k")], None),
     ] {
         let values = values.iter().map(|(k, v)| (k.to_string(), v.to_string()));
-        let cluster = crate::members(SITE).at_version(version);
+        let cluster = crate::members(SITE);
         let new = Job::AddChannel(kind).edit(SITE, &cluster, &values.collect(), 7);
         let channel = config(&new.unwrap().text).notifies.pop().unwrap();
         let interval = channel.options.test_interval;

@@ -76,9 +76,7 @@ pub struct RawAction {
     #[serde(default)]
     pub idempotent: bool,
     /// Allow `ha-cli run` for this `command`. Default: `false`.
-    pub manual: Option<Spanned<bool>>,
-    /// Alias of `manual`.
-    pub by_hand: Option<Spanned<bool>>,
+    pub manual: Option<bool>,
 }
 
 pub(crate) fn parse_all(checker: &mut Checker<'_>, raw: &[RawAction]) -> Vec<ActionConfig> {
@@ -127,10 +125,6 @@ fn parse(checker: &mut Checker<'_>, raw: &RawAction) -> ActionConfig {
         let remedy = "remove `user`: on Windows, actions run under the agent's account";
         checker.invalid("action.user", user, remedy);
     }
-    let manual = checker.aliased(
-        "action",
-        [("manual", &raw.manual), ("by_hand", &raw.by_hand)],
-    );
     ActionConfig {
         name: raw.name.get_ref().clone(),
         command,
@@ -144,7 +138,7 @@ fn parse(checker: &mut Checker<'_>, raw: &RawAction) -> ActionConfig {
         directory: raw.directory.as_ref().map(|d| d.get_ref().clone()),
         timeout: checker.positive("action.timeout", raw.timeout.as_ref(), default),
         idempotent: raw.idempotent,
-        by_hand: manual.value.map_or(raw.service.is_some(), |m| *m.get_ref()),
+        by_hand: raw.manual.unwrap_or(raw.service.is_some()),
     }
 }
 

@@ -17,8 +17,8 @@ pub enum RawVerifyHost {
     Flag(bool),
 }
 
-/// Wraps `kind` only if it has an option that 0.2.0 lacks, so that other checks keep their
-/// record form. `is_part` is true inside `all` and `any`.
+/// Wraps `kind` only if it has an option, so that other checks equal their stored
+/// form. `is_part` is true inside `all` and `any`.
 pub(super) fn with_connect_options(
     checker: &mut Checker<'_>,
     raw: &RawCheck,

@@ -3,7 +3,7 @@
 use super::history::{self, RawHistory};
 use crate::problems::Checker;
 use crate::units::{ConfigDuration, LongDuration, RETENTION_MAX_DAYS};
-use crate::values::{Aliased, NAME_REMEDY, is_name};
+use crate::values::{NAME_REMEDY, is_name};
 use ha_core::base::text::validation_error;
 use ha_core::base::time::format_duration;
 use ha_core::model::{
@@ -29,8 +29,6 @@ pub struct RawClusterTable {
     /// How long the voters wait for a silent VIP owner, from the value of `timing` up to 10s. A
     /// change needs no restart. Removing the key keeps the running value. Default: set by `timing`.
     pub failover_timeout: Option<Spanned<ConfigDuration>>,
-    /// Alias of `failover_timeout`.
-    pub promise: Option<Spanned<ConfigDuration>>,
     /// The goal of a timing change for which `on_quorum_loss = "serve"` is suspended. The web UI
     /// sets and removes it. It changes no timer, and the status warns while it is set.
     pub planned_timing: Option<Spanned<String>>,
@@ -46,8 +44,6 @@ pub struct RawClusterTable {
     /// Total sticky sessions, 1 to 2000000. At the limit, the one closest to expiry is evicted.
     /// Default: `100000`.
     pub sticky_sessions_max: Option<Spanned<u32>>,
-    /// Alias of `sticky_sessions_max`.
-    pub bindings_max: Option<Spanned<u32>>,
     /// Lifetime of node and user certificates, from 10s. Default: `"90d"`.
     pub certificate_lifetime: Option<Spanned<LongDuration>>,
     /// A voter that is unreachable for this long, at least 10s, loses its vote until it returns. 0
@@ -64,9 +60,7 @@ pub struct RawClusterTable {
     /// unevenly. Default: `false`.
     pub auto_rebalance: Option<bool>,
     /// Connection history.
-    pub history: Option<Spanned<RawHistory>>,
-    /// Alias of `history`.
-    pub journal: Option<Spanned<RawHistory>>,
+    pub history: Option<RawHistory>,
 }
 
 pub(crate) fn parse(
@@ -75,12 +69,12 @@ pub(crate) fn parse(
 ) -> (ClusterConfig, Option<Timing>, Option<Duration>) {
     let timing = parse_timing(checker, "cluster.timing", raw.timing.as_ref());
     let planned_timing = parse_plan(checker, &raw);
-    let names = [
-        ("failover_timeout", &raw.failover_timeout),
-        ("promise", &raw.promise),
-    ];
-    let Aliased { key, value } = checker.aliased("cluster", names);
-    let failover_timeout = parse_timeout(checker, &key, value, timing.unwrap_or_default());
+    let failover_timeout = parse_timeout(
+        checker,
+        "cluster.failover_timeout",
+        raw.failover_timeout.as_ref(),
+        timing.unwrap_or_default(),
+    );
     let word = checker.choice(
         "cluster.failback",
         raw.failback.as_ref(),
@@ -107,12 +101,7 @@ pub(crate) fn parse(
         (2, _) => Failback::Manual,
         _ => Failback::Never,
     };
-    let names = [
-        ("sticky_sessions_max", &raw.sticky_sessions_max),
-        ("bindings_max", &raw.bindings_max),
-    ];
-    let Aliased { key, value } = checker.aliased("cluster", names);
-    let bindings_max = value.map_or(BINDINGS_MAX, |b| {
+    let bindings_max = raw.sticky_sessions_max.map_or(BINDINGS_MAX, |b| {
         let n = *b.get_ref();
         // Release 0.1 accepted more sticky sessions than fit in a snapshot. Its files stay
         // valid.
@@ -120,7 +109,7 @@ pub(crate) fn parse(
         if !(1..=LIMIT_IN_0_1).contains(&n) {
             checker.problem(
                 b.span().start,
-                &key,
+                "cluster.sticky_sessions_max",
                 n,
                 format!("use 1 to {BINDINGS_LIMIT}"),
             );
@@ -164,8 +153,6 @@ pub(crate) fn parse(
             name.into_inner()
         },
     );
-    let names = [("history", &raw.history), ("journal", &raw.journal)];
-    let history = checker.aliased("cluster", names);
     let on_quorum_loss = checker.choice(
         "cluster.on_quorum_loss",
         raw.on_quorum_loss.as_ref(),
@@ -198,7 +185,7 @@ pub(crate) fn parse(
         bindings_max,
         certificate_lifetime,
         voter_timeout,
-        journal: history::parse(checker, &history.key, history.value.map(Spanned::get_ref)),
+        journal: history::parse(checker, raw.history.as_ref()),
         ..ClusterConfig::default()
     };
     (config, timing, failover_timeout)

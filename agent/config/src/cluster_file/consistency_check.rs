@@ -28,18 +28,23 @@ pub struct RawConsistencyCheck {
 
 pub(crate) fn parse(
     checker: &mut Checker<'_>,
-    table: &str,
     raw: &RawConsistencyCheck,
 ) -> Option<ConsistencyCheck> {
-    let key = |name: &str| format!("{table}.{name}");
     let copy = match (&raw.action, &raw.file) {
-        (Some(action), None) => DigestSource::Action(checker.name(&key("action"), action)),
-        (None, Some(file)) => DigestSource::File(checker.name(&key("file"), file)),
+        (Some(action), None) => {
+            DigestSource::Action(checker.name("consistency_check.action", action))
+        }
+        (None, Some(file)) => DigestSource::File(checker.name("consistency_check.file", file)),
         _ => {
             let remedy =
                 "set either `action` (compares its output) or `file` to a name from agent.toml";
             let at = raw.name.span().start;
-            checker.problem(at, table, "both or neither of `action` and `file`", remedy);
+            checker.problem(
+                at,
+                "consistency_check",
+                "both or neither of `action` and `file`",
+                remedy,
+            );
             return None;
         }
     };
@@ -51,7 +56,7 @@ pub(crate) fn parse(
         let at = found.span().start;
         checker.problem(
             at,
-            &key("every"),
+            "consistency_check.every",
             format_duration(every),
             "use at least \"1s\"",
         );
@@ -59,7 +64,7 @@ pub(crate) fn parse(
     Some(ConsistencyCheck {
         name: raw.name.get_ref().clone(),
         copy,
-        label: checker.name(&key("label"), &raw.label),
+        label: checker.name("consistency_check.label", &raw.label),
         every,
     })
 }

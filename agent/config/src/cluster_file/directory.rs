@@ -106,13 +106,6 @@ fn servers(checker: &mut Checker<'_>, raw: &Spanned<RawNames>) -> Vec<DomainCont
     servers
 }
 
-/// Rewrites a URL, or an address in brackets without a port, because 0.6.0 rejects both.
-pub fn controller_in_old_syntax(text: &str) -> Option<String> {
-    let server = controller(text)?;
-    let is_new = text.contains("://") || text.ends_with(']');
-    is_new.then(|| server.to_string())
-}
-
 fn controller(text: &str) -> Option<DomainController> {
     let text = text.to_ascii_lowercase();
     let text = match text.strip_prefix("ldaps://") {

@@ -23,7 +23,6 @@ pub struct RawGroup {
     pub name: Spanned<String>,
     /// A new client gets a member in turn (`"roundrobin"`), the first usable one (`"priority"`), or
     /// one by its network (`"geo"`). Default: `"roundrobin"`.
-    #[serde(alias = "policy")]
     pub balance: Option<Spanned<String>>,
     /// How long a recovered member must be usable before it gets new clients. Default: `"1m"`.
     pub hold_down: Option<Spanned<ConfigDuration>>,

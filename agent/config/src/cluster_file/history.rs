@@ -2,7 +2,6 @@
 
 use crate::problems::Checker;
 use crate::units::{ByteSize, LongDuration, RETENTION_MAX_DAYS};
-use crate::values::Aliased;
 use ha_core::base::time::format_duration;
 use ha_core::model::Journal;
 use serde::Deserialize;
@@ -19,8 +18,6 @@ const SIZE_MIN: u64 = 1 << 20;
 pub struct RawHistory {
     /// How long entries are kept, from 1m. 0 disables the history and deletes it. Default: `"30d"`.
     pub retention: Option<Spanned<LongDuration>>,
-    /// Alias of `retention`.
-    pub keep: Option<Spanned<LongDuration>>,
     /// Disk space per node, from 1M. The oldest entries are deleted first. Default: `"256M"`.
     pub size: Option<Spanned<ByteSize>>,
     /// Leading bits of an IPv4 client address to record. Default: `32`.
@@ -29,17 +26,20 @@ pub struct RawHistory {
     pub mask6: Option<Spanned<u8>>,
 }
 
-pub(crate) fn parse(checker: &mut Checker<'_>, table: &str, raw: Option<&RawHistory>) -> Journal {
+pub(crate) fn parse(checker: &mut Checker<'_>, raw: Option<&RawHistory>) -> Journal {
     let default = Journal::default();
     let Some(raw) = raw else { return default };
-    let names = [("retention", &raw.retention), ("keep", &raw.keep)];
-    let Aliased { key, value } = checker.aliased(table, names);
-    let keep = value.map_or(default.keep, |found| {
+    let keep = raw.retention.as_ref().map_or(default.keep, |found| {
         let LongDuration(keep) = *found.get_ref();
         if !keep.is_zero() && keep < RETENTION_MIN {
             let remedy =
                 format!("use 1m to {RETENTION_MAX_DAYS}d, or 0 to disable the connection history");
-            checker.problem(found.span().start, &key, format_duration(keep), remedy);
+            checker.problem(
+                found.span().start,
+                "cluster.history.retention",
+                format_duration(keep),
+                remedy,
+            );
         }
         keep
     });
@@ -47,7 +47,7 @@ pub(crate) fn parse(checker: &mut Checker<'_>, table: &str, raw: Option<&RawHist
         let ByteSize(size) = *found.get_ref();
         if size < SIZE_MIN {
             let remedy = "use \"1M\" or more per node; \"256M\" is recommended";
-            checker.problem(found.span().start, &format!("{table}.size"), size, remedy);
+            checker.problem(found.span().start, "cluster.history.size", size, remedy);
         }
         size
     });
@@ -55,7 +55,7 @@ pub(crate) fn parse(checker: &mut Checker<'_>, table: &str, raw: Option<&RawHist
     Journal {
         keep,
         size,
-        mask_v4: checker.leading_bits(&format!("{table}.mask"), mask, 32, default.mask_v4),
-        mask_v6: checker.leading_bits(&format!("{table}.mask6"), mask6, 128, default.mask_v6),
+        mask_v4: checker.leading_bits("cluster.history.mask", mask, 32, default.mask_v4),
+        mask_v6: checker.leading_bits("cluster.history.mask6", mask6, 128, default.mask_v6),
     }
 }

@@ -45,8 +45,6 @@ pub struct RawNotify {
     /// Messages per period of 1s to 1d; `"0"` means no limit. Later events wait and are combined
     /// into one message. Default: `"10/1h"`.
     rate_limit: Option<Spanned<String>>,
-    /// Alias of `rate_limit`.
-    at_most: Option<Spanned<String>>,
     /// Events wait for this window, which can span midnight: `"07:00-18:00 Europe/Berlin"`.
     /// Default: always.
     hours: Option<Spanned<String>>,
@@ -77,10 +75,8 @@ pub struct RawNotify {
 pub(crate) fn parse(checker: &mut Checker<'_>, raw: &RawNotify) -> Option<NotifyChannel> {
     let name = raw.name.get_ref().clone();
     let to = parse_destination(checker, raw)?;
-    let names = [("rate_limit", &raw.rate_limit), ("at_most", &raw.at_most)];
-    let rate_limit = checker.aliased("notify", names);
-    let at_most = match rate_limit.value {
-        Some(found) => checker.rate(&rate_limit.key, found),
+    let at_most = match &raw.rate_limit {
+        Some(found) => checker.rate("notify.rate_limit", found),
         None => Some(NotifyChannel::DEFAULT_RATE_LIMIT),
     };
     let hours = raw
@@ -126,7 +122,6 @@ fn parse_syslog_channel(
 ) -> NotifyChannel {
     for (key, found) in [
         ("notify.rate_limit", &raw.rate_limit),
-        ("notify.at_most", &raw.at_most),
         ("notify.hours", &raw.hours),
         ("notify.secret", &raw.secret),
     ] {
@@ -367,7 +362,7 @@ mod tests {
             })
         );
         assert_eq!(mail.wants, EventFilter::From(Severity::Warning));
-        let hook = read("webhook = \"https://a.example.org/{secret}\"\nsecret = \"chat\"\nat_most = \"0\"\nevents = \"server-down\"").unwrap();
+        let hook = read("webhook = \"https://a.example.org/{secret}\"\nsecret = \"chat\"\nrate_limit = \"0\"\nevents = \"server-down\"").unwrap();
         assert_eq!((hook.at_most, hook.secret.as_deref()), (None, Some("chat")));
         let syslog = read("syslog = \"tls/log.example.org:6514\"\nevents = [\"audit\"]").unwrap();
         assert!(syslog.receives_audit_log() && syslog.at_most.is_none());
@@ -420,7 +415,7 @@ mod tests {
                 format!("{hook}hours = \"07:00-1093:00 UTC\""),
                 "07:00-18:00",
             ),
-            (format!("{hook}at_most = \"many\""), "notify.at_most"),
+            (format!("{hook}rate_limit = \"many\""), "notify.rate_limit"),
             (
                 format!("{hook}secret = \"pass word\""),
                 "ha-cli secret set NAME",
@@ -434,7 +429,7 @@ mod tests {
                 "tls/log.example.org:6514",
             ),
             (
-                "syslog = \"udp/h:514\"\nat_most = \"1/1h\"".to_owned(),
+                "syslog = \"udp/h:514\"\nrate_limit = \"1/1h\"".to_owned(),
                 "remove it",
             ),
         ] {

@@ -17,7 +17,6 @@ pub struct RawPersistence {
     pub expire: Option<Spanned<LongDuration>>,
     /// Stick table. Backends that share one send a client to the same host. Default: the group's or
     /// backend's name.
-    #[serde(alias = "group")]
     pub table: Option<Spanned<String>>,
     /// IPv4 prefix length that identifies a client. Default: `32`.
     pub mask: Option<Spanned<u8>>,

@@ -39,20 +39,18 @@ pub struct RawTrigger {
 
 pub(crate) fn parse(
     checker: &mut Checker<'_>,
-    table: &str,
     raw: &RawTrigger,
     backends: &[Backend],
 ) -> Option<Trigger> {
-    let key = |name: &str| format!("{table}.{name}");
-    let action = checker.name(&key("do"), &raw.action);
+    let action = checker.name("trigger.do", &raw.action);
     let undo = raw
         .undo
         .as_ref()
-        .map(|undo| checker.name(&key("undo"), undo));
-    let label = raw.label.as_ref().map(|l| checker.name(&key("label"), l));
+        .map(|undo| checker.name("trigger.undo", undo));
+    let label = raw.label.as_ref().map(|l| checker.name("trigger.label", l));
     Some(Trigger {
         name: raw.name.get_ref().clone(),
-        on: parse_condition(checker, table, raw, backends)?,
+        on: parse_condition(checker, raw, backends)?,
         action,
         undo,
         label,
@@ -62,38 +60,34 @@ pub(crate) fn parse(
 
 fn parse_condition(
     checker: &mut Checker<'_>,
-    table: &str,
     raw: &RawTrigger,
     backends: &[Backend],
 ) -> Option<TriggerCondition> {
-    let key = |name: &str| format!("{table}.{name}");
     let at = raw.name.span().start;
     match (&raw.server, &raw.on) {
         (Some(servers), None) => {
             let found = servers.get_ref().all().iter().take(SERVERS_LISTED_MAX);
             let at = servers.span().start;
-            let named = found.filter_map(|name| {
-                parse_trigger_server(checker, &key("server"), at, name, backends)
-            });
+            let named = found.filter_map(|name| parse_trigger_server(checker, at, name, backends));
             Some(TriggerCondition::Down {
                 servers: named.collect(),
                 down_for: checker.positive(
-                    &key("down_for"),
+                    "trigger.down_for",
                     raw.down_for.as_ref(),
                     TriggerCondition::DEFAULT_DOWN_FOR,
                 ),
             })
         }
         (None, Some(words)) => {
-            for (name, found) in [
-                ("down_for", raw.down_for.as_ref().map(Spanned::span)),
-                ("undo", raw.undo.as_ref().map(Spanned::span)),
+            for (key, found) in [
+                ("trigger.down_for", raw.down_for.as_ref().map(Spanned::span)),
+                ("trigger.undo", raw.undo.as_ref().map(Spanned::span)),
             ] {
                 if let Some(span) = found {
                     let remedy = "remove it: an event has no duration or end; to use this key, replace `on` with `server = \"BACKEND/*\"`";
                     checker.problem(
                         span.start,
-                        &key(name),
+                        key,
                         "a key that does not apply with `on`",
                         remedy,
                     );
@@ -103,7 +97,12 @@ fn parse_condition(
             let wrong = found.iter().find(|w| !TRIGGER_EVENTS.contains(&w.as_str()));
             if let Some(wrong) = wrong {
                 let remedy = format!("use {}", TRIGGER_EVENTS.join(", "));
-                checker.problem(words.span().start, &key("on"), format!("{wrong:?}"), remedy);
+                checker.problem(
+                    words.span().start,
+                    "trigger.on",
+                    format!("{wrong:?}"),
+                    remedy,
+                );
             }
             let known = TRIGGER_EVENTS
                 .iter()
@@ -114,7 +113,12 @@ fn parse_condition(
         }
         _ => {
             let remedy = "set one condition: server = \"BACKEND/*\" with down_for, or on = \"holder-changed\"";
-            checker.problem(at, table, "both or neither of `server` and `on`", remedy);
+            checker.problem(
+                at,
+                "trigger",
+                "both or neither of `server` and `on`",
+                remedy,
+            );
             None
         }
     }
@@ -123,7 +127,6 @@ fn parse_condition(
 /// Resolves `BACKEND/SERVER` or `BACKEND/*`.
 fn parse_trigger_server(
     checker: &mut Checker<'_>,
-    key: &str,
     at: usize,
     name: &str,
     backends: &[Backend],
@@ -138,7 +141,7 @@ fn parse_trigger_server(
     if known.is_none() {
         let remedy =
             "write BACKEND/SERVER, or BACKEND/* for all servers, including those with a `label`";
-        checker.problem(at, key, format!("{name:?}"), remedy);
+        checker.problem(at, "trigger.server", format!("{name:?}"), remedy);
     }
     known.map(|(backend, server)| ServerName {
         backend: backend.to_owned(),

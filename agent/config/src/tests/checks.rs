@@ -136,7 +136,7 @@ fn connection_options_are_parsed_and_round_trip_through_their_record() {
         assert!(kind.settings().contains(options), "{}", kind.settings());
         assert!(
             kind.names().contains("connect-options"),
-            "0.2.0 must refuse it"
+            "the stored form must name the options"
         );
         assert_eq!(CheckKind::from_record(kind.name(), &kind.settings()), kind);
     }

@@ -41,7 +41,7 @@ fn connection_history_settings_are_validated() {
             "journal = { size = \"64 MB\" }",
             "write for example \"256M\"",
         ),
-        ("journal = { mask = 33 }", "cluster.journal.mask"),
+        ("journal = { mask = 33 }", "cluster.history.mask"),
         ("journal = \"30d\"", "write a table"),
     ] {
         let refused = cluster(line, "").unwrap_err();

@@ -10,16 +10,20 @@ fn invalid_checks_are_rejected() {
     let many: Vec<String> = (1..=17).map(|port| port.to_string()).collect();
     let many = format!("{mesh}ports = [{}]", many.join(", "));
     for (text, key, remedy) in [
-        (same.to_owned(), "same", "either `action`"),
+        (same.to_owned(), "consistency_check", "either `action`"),
         (
             format!("{same}action = \"x\"\nfile = \"y\""),
-            "same",
+            "consistency_check",
             "either `action`",
         ),
-        (format!("{same}file = \"/etc/x\""), "same.file", "letters"),
+        (
+            format!("{same}file = \"/etc/x\""),
+            "consistency_check.file",
+            "letters",
+        ),
         (
             format!("{same}file = \"x\"\nevery = \"10ms\""),
-            "same.every",
+            "consistency_check.every",
             "1s",
         ),
         (format!("{mesh}ports = []"), "mesh.ports", "1 to 16"),

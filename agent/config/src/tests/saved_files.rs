@@ -16,20 +16,19 @@ fn typing_mistakes_are_named_with_their_line() {
         (r#"socket = "C:\temp\""#, backslash),
         (r#"socket = "\\server\share""#, backslash),
         (r#"socket = "\\server\new""#, backslash),
-        ("role = “server”", "the curly quote “"),
-        ("role = \"server”", "the curly quote ”"),
+        ("role = “server”", "“ (U+201C)"),
+        ("role = \"server”", "” (U+201D)"),
         ("role =\u{a0}\"server\"", "U+00A0"),
-        ("\x1b[34mrole\x1b[0m = 'server'", "colour codes"),
+        ("\x1b[34mrole\x1b[0m = 'server'", "U+001B"),
     ] {
         let message = agent(line).unwrap_err().to_string();
         let is_named = message.starts_with("agent.toml:4: ") && message.contains(cause);
         assert!(is_named, "{line}: {message}");
     }
-    for (written, range) in [("5014-5019", "5014-5019"), ("80 - 90", "80-90")] {
+    for written in ["5014-5019", "80 - 90"] {
         let problems = parse_cluster("c", &GOOD.replace("\"5014-5019\"", written)).unwrap_err();
         assert_eq!(problems.0[0].line, 10);
-        let remedy = format!("in quotes: \"{range}\"");
-        assert_first(&problems, "listeners", "without quotes", &remedy);
+        assert_first(&problems, "listeners", "", "a port range needs quotes");
     }
 }
 
@@ -108,7 +107,12 @@ fn names_that_differ_only_in_case_get_a_warning() {
 #[test]
 fn line_ends_without_a_line_feed_are_named() {
     let found = parse_cluster("c", &GOOD.replace('\n', "\r")).unwrap_err();
-    assert_first(&found, "", "carriage return", "CRLF");
+    assert_first(
+        &found,
+        "",
+        "carriage return must be followed by newline",
+        "",
+    );
 }
 
 #[test]
@@ -117,31 +121,5 @@ fn a_missing_key_is_not_blamed_on_the_first_line() {
         let text = format!("{start}name = 'a'\ndata_dir = '/x'\n");
         let problems = AgentConfig::parse("a", &text).unwrap_err();
         assert_first(&problems, "listen", "required", "`listen = ...`");
-    }
-}
-
-#[test]
-fn text_that_powershell_garbled_gets_a_warning() {
-    let of = |text: &str| agent_warnings("a", &format!("facts = {{ site = '{text}' }}"));
-    for (text, meant) in [
-        ("Z├╝rich", 'ü'),
-        ("ZÃ¼rich", 'ü'),
-        ("Caf├®", 'é'),
-        ("A ΓÇô B", '–'),
-    ] {
-        assert!(
-            of(text)[0].contains(&format!("garbled \"{meant}\"")),
-            "{text}"
-        );
-    }
-    for text in [
-        "Zürich",
-        "Größe",
-        "Fuß–Weg",
-        "SÃO PAULO",
-        "CAFÉ–BAR",
-        "東京",
-    ] {
-        assert_eq!(of(text), [""; 0]);
     }
 }

@@ -1,4 +1,4 @@
-//! Triggers, under their older name `[[when]]`. A trigger can name an action but never a command.
+//! A trigger can name an action but never a command.
 
 use super::*;
 
@@ -23,50 +23,61 @@ fn invalid_triggers_are_reported() {
     // `head` follows the trigger's name, and each row adds its own lines.
     let rejects = |head: &str, rows: &[(&str, &str, &str, &str)]| {
         for (lines, key, found, remedy) in rows {
-            let text = format!("{GOOD}[[when]]\nname = \"w\"\n{head}\n{lines}\n");
+            let text = format!("{GOOD}[[trigger]]\nname = \"w\"\n{head}\n{lines}\n");
             let problems = parse_cluster("cluster.toml", &text).expect_err(lines);
             assert_first(&problems, key, found, remedy);
         }
     };
     let rows = [
-        ("", "when", "neither of", "holder-changed"),
+        ("", "trigger", "neither of", "holder-changed"),
         (
             "on = 'server-down'\nserver = 'ts/*'",
-            "when",
+            "trigger",
             "both",
             "down_for",
         ),
-        ("on = 'dns'", "when.on", "dns", "node-joined"),
+        ("on = 'dns'", "trigger.on", "dns", "node-joined"),
         (
             "on = 'server-up'\nundo = 'y'",
-            "when.undo",
+            "trigger.undo",
             "does not apply",
             "BACKEND/*",
         ),
         (
             "server = 'ts/other'",
-            "when.server",
+            "trigger.server",
             "ts/other",
             "BACKEND/*",
         ),
-        ("server = '*'", "when.server", "*", "BACKEND/*"),
+        ("server = '*'", "trigger.server", "*", "BACKEND/*"),
     ];
     rejects("do = 'x'", &rows);
     let rows = [
-        ("do = 'x'\ndown_for = 0", "when.down_for", "0", "above zero"),
+        (
+            "do = 'x'\ndown_for = 0",
+            "trigger.down_for",
+            "0",
+            "above zero",
+        ),
         // Permission to change cluster.toml must not allow running arbitrary commands.
-        ("do = '/bin/sh'", "when.do", "/bin/sh", "letters"),
-        ("do = '../../bin/sh'", "when.do", "..", "letters"),
-        ("do = 'sh -c id'", "when.do", "sh -c id", "letters"),
-        ("do = 'x'\nundo = '$(id)'", "when.undo", "$(id)", "letters"),
-        ("do = 'x'\nlabel = 'a b'", "when.label", "a b", "letters"),
+        ("do = '/bin/sh'", "trigger.do", "/bin/sh", "letters"),
+        ("do = '../../bin/sh'", "trigger.do", "..", "letters"),
+        ("do = 'sh -c id'", "trigger.do", "sh -c id", "letters"),
+        (
+            "do = 'x'\nundo = '$(id)'",
+            "trigger.undo",
+            "$(id)",
+            "letters",
+        ),
+        ("do = 'x'\nlabel = 'a b'", "trigger.label", "a b", "letters"),
     ];
     rejects("server = 'ts/*'", &rows);
     for key in [
         "command = [\"/bin/sh\"]",
         "environment = { PATH = \"/tmp\" }",
     ] {
-        let text = format!("{GOOD}[[when]]\nname = \"w\"\nserver = \"ts/*\"\ndo = \"x\"\n{key}\n");
+        let text =
+            format!("{GOOD}[[trigger]]\nname = \"w\"\nserver = \"ts/*\"\ndo = \"x\"\n{key}\n");
         assert!(parse_cluster("cluster.toml", &text).is_err(), "{key}");
     }
 }
