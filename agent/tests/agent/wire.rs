@@ -10,6 +10,7 @@ mod applied;
 mod cable;
 mod calls;
 mod certificates;
+mod clock;
 mod connection_limits;
 mod diffs;
 mod echo;

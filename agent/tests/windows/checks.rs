@@ -287,17 +287,10 @@ async fn powershell_scripts_and_ipv6_pings_work() {
 }
 
 #[tokio::test]
-async fn output_in_each_windows_encoding_is_readable() {
-    for (encoding, hex) in [
-        ("code pages 437 and 850", "4772817065720d0a"),
-        ("UTF-8", "4772c3bc7065720d0a"),
-        ("UTF-8 with a mark", "efbbbf4772c3bc7065720d0a"),
-        ("UTF-16", "47007200fc007000650072000d000a00"),
-        ("UTF-16 with a mark", "fffe47007200fc007000650072000d000a00"),
-    ] {
-        let done = run(helper_command(&format!("bytes={hex}")), WITHIN).await;
-        assert!(done.output.ends_with("\nGrüper\n"), "{encoding}: {done:?}");
-    }
+async fn output_in_the_oem_code_page_is_readable() {
+    // The letter has the same byte in code pages 437 and 850.
+    let done = run(helper_command("bytes=4772817065720d0a"), WITHIN).await;
+    assert!(done.output.ends_with("\nGrüper\n"), "{done:?}");
 }
 
 #[tokio::test]

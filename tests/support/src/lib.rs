@@ -15,7 +15,7 @@ use std::io::{self, Write};
 use std::process::Command;
 use std::sync::OnceLock;
 
-pub use timing::{Timing, assert_failures, timing_failed};
+pub use timing::{Timing, assert_ends_within, assert_failures, timing_failed};
 
 /// Reports that the current test, or a part of it, cannot run on this machine.
 ///

@@ -7,7 +7,7 @@
 use std::io;
 use std::ops::RangeInclusive;
 use std::panic::Location;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use crate::{append, current_test, print_uncaptured, stalls};
 
@@ -89,6 +89,22 @@ pub fn assert_failures<F>(
         failures.len()
     );
     timing_failed(Timing::Stability, message);
+}
+
+/// Runs another test, and asserts its duration as a [`Timing::Latency`] assertion.
+///
+/// That test stays free of upper limits on real time, so it passes on a busy machine. Ignore the
+/// caller with the reason "bounds real time: use tests/run".
+#[track_caller]
+#[allow(clippy::disallowed_methods, reason = "the limit is in real time")]
+pub fn assert_ends_within(test: fn(), limit: Duration) {
+    stalls::start();
+    let began = Instant::now();
+    test();
+    let took = began.elapsed();
+    if took >= limit {
+        timing_failed(Timing::Latency, &format!("{took:?}, over {limit:?}"));
+    }
 }
 
 fn queue_retry(assertion: &str) -> io::Result<()> {

@@ -39,8 +39,10 @@ use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{sleep, timeout};
 
-/// The timeout for anything that is expected to happen.
-pub const BOUND: Duration = Duration::from_secs(10);
+/// The deadline against a hang. Only the ignored tests named `*_in_time` have tighter limits.
+pub const BOUND: Duration = Duration::from_secs(30);
+/// For a timeout of the proxy that must not expire during a test.
+pub const NEVER: Duration = Duration::from_secs(3600);
 
 /// Replaces loopback for the scenarios that run on this thread.
 #[derive(Clone, Copy)]
@@ -128,7 +130,7 @@ pub fn backend(name: &str, servers: Vec<ServerView>) -> BackendView {
         server_timeout: Duration::ZERO,
         server_fin_timeout: Duration::ZERO,
         keepalive: Duration::ZERO,
-        queue_timeout: Duration::from_secs(5),
+        queue_timeout: NEVER,
         send_proxy: SendProxy::Off,
         source: Source::Auto,
         server_close: false,

@@ -28,7 +28,7 @@ crate::packet_lab::repeat_in_packet_mode! {
     jobs::an_accepted_job_waits_for_a_server_and_a_request_does_not,
     proxy_protocol::the_proxy_header_precedes_the_first_byte,
     lease::sessions_end_even_if_the_gate_reopens_at_once,
-    lease::shutdown_resets_sessions_and_is_quick,
+    lease::shutdown_resets_sessions,
     records::session_records_have_the_server_and_close_reason,
     vip_probe::a_probe_ignores_access_rules_and_changes_no_counter,
     vip_probe::a_silent_probe_ends_with_the_lease_even_if_another_lease_follows,

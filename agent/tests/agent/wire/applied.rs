@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use ha_core::base::id::ServerId;
-use ha_core::model::{ClusterConfig, Member, VirtualIp};
+use ha_core::model::{ClusterConfig, Member, Timing, VirtualIp};
 use ha_core::routing::dispatch::RecentBinding;
 use ha_core::state::command::Command;
 use ha_core::state::stick::{StickEntry, StickKey};
@@ -17,7 +17,7 @@ use crate::wire::nodes::{SOON, cluster_of, member, until};
 #[test]
 fn a_binding_reaches_log_and_view_without_the_thread_of_the_lease() {
     let issuer = Cluster::new();
-    let only = cluster_of(1, &issuer).remove(0);
+    let only = cluster_of(1, Timing::Wan, &issuer).remove(0);
     let (stands, has_stopped) = std::sync::mpsc::channel();
     let (_until_the_end, goes_on) = std::sync::mpsc::channel::<()>();
     let stand_still = async move {
@@ -50,7 +50,7 @@ fn a_binding_reaches_log_and_view_without_the_thread_of_the_lease() {
 #[test]
 fn a_virtual_ip_that_is_a_members_address_is_skipped_and_reported() {
     let issuer = Cluster::new();
-    let only = cluster_of(1, &issuer).remove(0);
+    let only = cluster_of(1, Timing::Wan, &issuer).remove(0);
     let [own, free] = [2, 100].map(|host| VirtualIp {
         name: format!("vip-{host}"),
         address: [192, 0, 2, host].into(),
@@ -82,29 +82,4 @@ fn a_virtual_ip_that_is_a_members_address_is_skipped_and_reported() {
         let why = only.others.block_on(asking).flatten();
         why.is_some_and(|why| why.contains("192.0.2.2 is node-2's own address"))
     });
-}
-
-#[test]
-fn the_old_half_close_default_is_stored_but_not_applied() {
-    let issuer = Cluster::new();
-    let only = cluster_of(1, &issuer).remove(0);
-    let server = "server = [{ name = 's', address = '192.0.2.1' }]";
-    let text = format!(
-        "[[virtual_ip]]\nname = 'v'\naddress = '192.0.2.100/24'\n\
-         [[backend]]\nname = 'default'\n{server}\n\
-         [[backend]]\nname = 'explicit'\nserver_fin_timeout = '30s'\n{server}\n"
-    );
-    let parsed = ha_config::parse_cluster("c", &text);
-    let mut stored = parsed.expect("a valid file").config;
-    stored.backends[0].server_fin_timeout = Duration::from_secs(30);
-    only.commit(Command::Configure {
-        config: stored.clone(),
-        text,
-        expect: None,
-    });
-    until("routes", || !only.view.borrow().routes.backends.is_empty());
-    let routes = only.view.borrow().routes.clone();
-    let seconds = [0, 1].map(|n| routes.backends[n].server_fin_timeout.as_secs());
-    assert_eq!(seconds, [0, 30]);
-    assert_eq!(*only.node.consensus.facts().config, stored);
 }

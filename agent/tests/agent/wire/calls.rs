@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use ha_node::environment::{Call, CallError, CallTarget, MESSAGE_MAX};
@@ -24,6 +24,7 @@ use tonic::Code;
 
 use crate::wire::cable::Cable;
 use crate::wire::certificates::{CLIENT, Cluster, SERVER, WITHIN, id};
+use crate::wire::clock::StoppedClock;
 use crate::wire::echo::{Echo, HEARTBEATS};
 
 const CALLS: [Call; 8] = [
@@ -45,10 +46,10 @@ impl Cluster {
     }
 
     pub async fn serve(&self, at: SocketAddr) -> SocketAddr {
-        self.serve_by(Echo::Current, at, self.trust(SERVER)).await
+        self.serve_by(at, self.trust(SERVER)).await
     }
 
-    async fn serve_by(&self, echo: Echo, at: SocketAddr, trust: Arc<TrustStore>) -> SocketAddr {
+    async fn serve_by(&self, at: SocketAddr, trust: Arc<TrustStore>) -> SocketAddr {
         let listener = TcpListener::bind(at).await.expect("a port");
         let address = listener.local_addr().expect("its address");
         let incoming = ApiListener {
@@ -62,7 +63,7 @@ impl Cluster {
         .expect("a thread");
         tokio::spawn(async move {
             let _others = incoming.others;
-            let service = ConsensusServer::new(echo).max_decoding_message_size(MESSAGE_MAX);
+            let service = ConsensusServer::new(Echo).max_decoding_message_size(MESSAGE_MAX);
             server()
                 .add_service(service)
                 .serve_with_incoming(incoming.members)
@@ -91,6 +92,7 @@ fn server_at(at: SocketAddr) -> CallTarget {
 
 #[tokio::test]
 async fn each_call_reaches_its_method_and_brings_its_answer() {
+    let _clock = StoppedClock::stop();
     let cluster = Cluster::new();
     let (peers, to) = cluster.served().await;
     let answered = async |call, body: &[u8]| {
@@ -114,6 +116,7 @@ async fn each_call_reaches_its_method_and_brings_its_answer() {
 
 #[tokio::test]
 async fn a_snapshot_may_be_larger_than_any_message() {
+    let _clock = StoppedClock::stop();
     let cluster = Cluster::new();
     let (peers, to) = cluster.served().await;
     let body = vec![1; 2 * MESSAGE_MAX + 17];
@@ -138,46 +141,42 @@ async fn an_unanswered_call_ends_at_its_deadline_and_holds_nothing_up() {
     let within = Duration::from_millis(400);
     let began = Instant::now();
     let silent = peers.call(to.clone(), Call::Vote, b"silence".to_vec(), within);
-    let meanwhile = async {
-        let mut answered = 0;
-        while began.elapsed() < within / 2 {
-            peers
-                .call(to.clone(), Call::Lease, Vec::new(), within)
-                .await
-                .expect("the connection is shared, its calls are not");
-            answered += 1;
-        }
-        answered
-    };
-    let (silent, answered) = tokio::join!(silent, meanwhile);
+    let silent = silent.await;
     assert!(matches!(silent, Err(CallError::NoAnswer(_))), "{silent:?}");
     assert!(began.elapsed() >= within, "not before the deadline");
-    assert!(answered > 0);
+
+    let _clock = StoppedClock::stop();
+    let silent = peers.call(to.clone(), Call::Vote, b"silence".to_vec(), 2 * WITHIN);
+    let meanwhile = async {
+        for _ in 0..20 {
+            let answer = ping(&peers, to.clone()).await;
+            answer.expect("the connection is shared, its calls are not");
+        }
+    };
+    tokio::select! {
+        biased;
+        silent = silent => panic!("the silent call ended first: {silent:?}"),
+        () = meanwhile => {}
+    }
 }
 
 #[tokio::test]
 async fn a_stopped_peer_is_unreachable_until_it_starts() {
-    ha_test_support::stalls::start();
     let reserved = TcpListener::bind(loopback()).await.expect("a port");
     let at = reserved.local_addr().expect("its address");
     drop(reserved);
     let cluster = Cluster::new();
     let peers = cluster.channels();
-    let began = Instant::now();
+    // A call that waited for its deadline would end with `NoAnswer`.
     let nobody = ping(&peers, server_at(at)).await;
     assert!(
         matches!(nobody, Err(CallError::Unreachable(_))),
         "{nobody:?}"
     );
-    ha_test_support::assert_timing!(
-        Latency,
-        began.elapsed() < WITHIN,
-        "a refusal is not waited out"
-    );
     cluster.serve(at).await;
     let began = Instant::now();
     while ping(&peers, server_at(at)).await.is_err() {
-        ha_test_support::assert_timing!(Latency, began.elapsed() < WITHIN, "not found again");
+        assert!(began.elapsed() < WITHIN, "not found again");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
@@ -185,13 +184,14 @@ async fn a_stopped_peer_is_unreachable_until_it_starts() {
 /// TCP alone would keep the dead connection for minutes.
 #[tokio::test]
 async fn a_black_holed_connection_is_given_up_and_a_new_one_made() {
-    ha_test_support::stalls::start();
     let cluster = Cluster::new();
     let cable = Cable::to(cluster.serve(loopback()).await).await;
     let (peers, to) = (cluster.channels(), server_at(cable.address));
     let short = Duration::from_millis(100);
     for round in 1..=3 {
+        let clock = StoppedClock::stop();
         ping(&peers, to.clone()).await.expect("it works");
+        drop(clock);
         assert_eq!(
             cable.made.load(Ordering::Relaxed),
             round,
@@ -201,13 +201,8 @@ async fn a_black_holed_connection_is_given_up_and_a_new_one_made() {
         let cut = Instant::now();
         let lost = peers.call(to.clone(), Call::Lease, Vec::new(), short).await;
         assert!(matches!(lost, Err(CallError::NoAnswer(_))), "{lost:?}");
-        while peers
-            .call(to.clone(), Call::Lease, Vec::new(), short)
-            .await
-            .is_err()
-        {
-            ha_test_support::assert_timing!(
-                Latency,
+        while ping(&peers, to.clone()).await.is_err() {
+            assert!(
                 cut.elapsed() < WITHIN,
                 "the dead connection is still used after {:?}",
                 cut.elapsed()
@@ -218,6 +213,15 @@ async fn a_black_holed_connection_is_given_up_and_a_new_one_made() {
             cut.elapsed()
         );
     }
+}
+
+#[test]
+#[ignore = "bounds real time: use tests/run"]
+fn three_dead_connections_are_replaced_in_time() {
+    ha_test_support::assert_ends_within(
+        a_black_holed_connection_is_given_up_and_a_new_one_made,
+        Duration::from_secs(10),
+    );
 }
 
 #[tokio::test]
@@ -253,10 +257,11 @@ async fn a_forged_ca_is_rejected_in_both_directions() {
 /// No call fails during the steps of a CA rotation.
 #[tokio::test]
 async fn no_call_fails_during_a_ca_rotation() {
+    let _clock = StoppedClock::stop();
     let cluster = Cluster::new();
     let next = Authority::generate(id(9), wall_now()).expect("another authority");
     let (client, served) = (cluster.trust(CLIENT), cluster.trust(SERVER));
-    let serving = cluster.serve_by(Echo::Current, loopback(), served.clone());
+    let serving = cluster.serve_by(loopback(), served.clone());
     let to = server_at(serving.await);
     let peers = PeerChannels::new(id(CLIENT), client.clone());
     let old = &cluster.authority;
@@ -295,26 +300,16 @@ async fn a_channel_is_reused_until_it_fails() {
         let answer = tokio::time::timeout(WITHIN, client.release(Envelope::default())).await;
         answer.expect("in time").map_err(|status| status.code())
     };
+    let clock = StoppedClock::stop();
     for _ in 0..20 {
         ask().await.expect("answered");
     }
+    drop(clock);
     assert_eq!(cable.made.load(Ordering::Relaxed), 1);
     cable.cut();
     assert_eq!(ask().await.err(), Some(Code::Unavailable));
     channels.forget(id(SERVER), &at);
+    let _clock = StoppedClock::stop();
     ask().await.expect("answered by a new one");
     assert_eq!(cable.made.load(Ordering::Relaxed), 2);
-}
-
-#[tokio::test]
-async fn an_earlier_agent_without_a_stream_for_heartbeats_gets_them_by_calls() {
-    let (cluster, asked) = (Cluster::new(), Arc::<AtomicU32>::default());
-    let (earlier, trust) = (Echo::Earlier(asked.clone()), cluster.trust(SERVER));
-    let at = cluster.serve_by(earlier, loopback(), trust).await;
-    let channels = cluster.channels();
-    for beat in 1..=5 {
-        let answer = channels.call(server_at(at), Call::AppendEntries, vec![beat], WITHIN);
-        assert_eq!(answer.await, Ok(vec![0, beat]));
-    }
-    assert_eq!(asked.load(Ordering::Relaxed), 1);
 }

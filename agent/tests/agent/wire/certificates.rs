@@ -14,7 +14,7 @@ use ha_trust::keyring::Keyring;
 use ha_trust::store::TrustStore;
 
 /// Timeout for operations that should be immediate.
-pub const WITHIN: Duration = Duration::from_secs(5);
+pub const WITHIN: Duration = Duration::from_secs(30);
 
 /// A cluster's CA, which issues the nodes' keyrings.
 pub struct Cluster {

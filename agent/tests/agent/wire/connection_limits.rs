@@ -28,6 +28,7 @@ use tokio::time::timeout;
 use tonic::transport::Endpoint;
 
 use crate::wire::certificates::{Cluster, SERVER, WITHIN, id};
+use crate::wire::clock::StoppedClock;
 use crate::wire::echo::Echo;
 
 /// How long to wait before concluding that nothing arrives.
@@ -63,7 +64,7 @@ impl Cluster {
         }
         .open(Arc::new(environment::SystemClock), &Handles::current())
         .expect("a thread");
-        let service = || ConsensusServer::new(Echo::Current).max_decoding_message_size(MESSAGE_MAX);
+        let service = || ConsensusServer::new(Echo).max_decoding_message_size(MESSAGE_MAX);
         let members = server()
             .add_service(service())
             .serve_with_incoming(incoming.members);
@@ -86,11 +87,11 @@ async fn connected(at: SocketAddr, client_config: &Arc<ClientConfig>) -> ClientS
     stream
 }
 
-/// Whether the other side has closed it.
-async fn is_closed(stream: &mut ClientStream) -> bool {
+/// Whether the other side closes it before it has been silent for `patience`.
+async fn is_closed(stream: &mut ClientStream, patience: Duration) -> bool {
     let mut buffer = [0; 1024];
     loop {
-        match timeout(A_WHILE, stream.read(&mut buffer)).await {
+        match timeout(patience, stream.read(&mut buffer)).await {
             Ok(Ok(0) | Err(_)) => return true,
             Ok(Ok(_)) => {}
             Err(_) => return false,
@@ -99,6 +100,8 @@ async fn is_closed(stream: &mut ClientStream) -> bool {
 }
 
 async fn the_oldest_goes(cluster: &Cluster, greedy: Subject, other: Subject) {
+    // These connections answer no ping, so the server's keepalive would close them too.
+    let clock = StoppedClock::stop();
     let at = cluster.everybody(None).await;
     let (greedy, other) = (
         cluster.client_config(&greedy),
@@ -109,15 +112,14 @@ async fn the_oldest_goes(cluster: &Cluster, greedy: Subject, other: Subject) {
     for _ in 0..AUTHENTICATED_CONNECTIONS.0 + 3 {
         all.push(connected(at, &greedy).await);
     }
-    for (n, stream) in all.iter_mut().enumerate() {
-        // Only the oldest three are closed.
-        assert_eq!(is_closed(stream).await, n < 3, "{n}");
-        if n == 4 {
-            break;
-        }
+    let (oldest, rest) = all.split_at_mut(3);
+    for stream in oldest {
+        assert!(is_closed(stream, WITHIN).await);
     }
-    assert!(!is_closed(all.last_mut().expect("many")).await);
-    assert!(!is_closed(&mut of_other).await);
+    drop(clock);
+    assert!(!is_closed(&mut rest[0], A_WHILE).await);
+    assert!(!is_closed(rest.last_mut().expect("many"), A_WHILE).await);
+    assert!(!is_closed(&mut of_other, A_WHILE).await);
 }
 
 fn user(name: &str) -> Subject {

@@ -18,7 +18,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Request};
 
 use crate::wire::certificates::{Cluster, id};
-use crate::wire::nodes::{Running, SOON, cluster, owner};
+use crate::wire::nodes::{Running, SOON, cluster, lan_cluster, owner};
 use crate::wire::threads::kept_throughout;
 
 /// Long enough for twenty leases to run out.
@@ -66,7 +66,8 @@ fn on_two_processors() {
 }
 
 #[test]
-fn viewers_that_send_diffs_all_the_time_do_not_delay_the_lease() {
+#[ignore = "bounds real time: use tests/run"]
+fn beside_a_flood_of_diffs_the_lease_is_renewed_in_time() {
     on_two_processors();
     let largest = largest();
     parse_cluster("cluster.toml", &largest).expect("the file is valid");
@@ -76,7 +77,7 @@ fn viewers_that_send_diffs_all_the_time_do_not_delay_the_lease() {
     let lines = "\n".repeat(FILE_MAX);
     let files = Arc::new([largest, zeroes, fewer, lines]);
 
-    let nodes = cluster(&Cluster::new());
+    let nodes = lan_cluster(&Cluster::new());
     let holds = owner(&nodes).expect("a VIP owner");
     let from = boot_now();
     let (answered, refused) = (AtomicUsize::new(0), AtomicUsize::new(0));

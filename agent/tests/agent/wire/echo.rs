@@ -1,8 +1,6 @@
 //! A peer that echoes its requests.
 
 use std::pin::Pin;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 
 use futures_util::{Stream, StreamExt as _};
 use ha_proto::consensus::consensus_server::Consensus;
@@ -17,11 +15,7 @@ pub const HEARTBEATS: u8 = 8;
 type Answers = Pin<Box<dyn Stream<Item = Result<Numbered, Status>> + Send>>;
 
 /// Replies with the method number and the request body. The body `silence` gets no reply.
-pub enum Echo {
-    Current,
-    /// An older agent without the heartbeat stream. Counts the attempts to open one.
-    Earlier(Arc<AtomicU32>),
-}
+pub struct Echo;
 
 impl Echo {
     fn answer(method: u8, request: Request<Envelope>) -> Result<Response<Envelope>, Status> {
@@ -69,10 +63,6 @@ impl Consensus for Echo {
         &self,
         r: Request<Streaming<Numbered>>,
     ) -> Result<Response<Answers>, Status> {
-        if let Echo::Earlier(asked) = self {
-            asked.fetch_add(1, Ordering::Relaxed);
-            return Err(Status::unimplemented("unknown method"));
-        }
         Ok(Echo::answers(HEARTBEATS, r))
     }
     async fn merge(&self, r: Request<Envelope>) -> Result<Response<Envelope>, Status> {

@@ -1,7 +1,5 @@
 //! Implausible messages from a member are rejected, and the VIP does not move.
 
-use std::time::Duration;
-
 use ha_core::base::time::Instant;
 use ha_core::base::version::CURRENT;
 use ha_core::control::lease::Lease;
@@ -14,8 +12,7 @@ use ha_node_transport::channels::PeerChannels;
 use ha_os::boot_now;
 
 use crate::wire::certificates::{Cluster, WITHIN, id};
-use crate::wire::nodes::{Running, cluster, owner};
-use crate::wire::threads::kept_throughout;
+use crate::wire::nodes::{Asked, Running, await_renewals, cluster, owner};
 
 /// How often each message is sent to each node.
 const ROUNDS: usize = 20;
@@ -105,8 +102,7 @@ fn impossible_peer_messages_neither_stop_nor_move_the_service() {
         }
     });
     // Any damage would show within one lease.
-    std::thread::sleep(Duration::from_secs(1));
-    let to = boot_now();
+    await_renewals(&nodes, 20);
     for Running { node, .. } in &nodes {
         assert_eq!(
             node.consensus.raft_status().term,
@@ -114,5 +110,10 @@ fn impossible_peer_messages_neither_stop_nor_move_the_service() {
             "the term is unchanged"
         );
     }
-    kept_throughout(&nodes[holds].addresses.since(from), from, to);
+    for (n, node) in nodes.iter().enumerate() {
+        for (_, asked) in node.addresses.since(from) {
+            let is_renewal = n == holds && asked != Asked::Release;
+            assert!(is_renewal, "node {}: {asked:?}", n + 1);
+        }
+    }
 }

@@ -42,7 +42,7 @@ use crate::wire::certificates::{Cluster, id};
 
 const NODES: u128 = 3;
 /// Timeout for operations that take a second or two.
-pub const SOON: Duration = Duration::from_secs(20);
+pub const SOON: Duration = Duration::from_secs(60);
 /// Records the calls to a node's address manager, with their times.
 #[derive(Default)]
 pub struct Recorded {
@@ -180,13 +180,13 @@ fn proxy(parts: &NodeParts<openraft_rt_tokio::TokioRuntime>) -> Arc<Proxy> {
     Arc::new(Proxy::start(settings, view, gate, binder, clock, events).expect("a proxy"))
 }
 
-fn settings(node: u128, listen: SocketAddr) -> NodeSettings {
-    let (me, role, failover_timeout) = (id(node), Role::Server, Timing::Lan.failover_timeout());
+fn settings(node: u128, listen: SocketAddr, timing: Timing) -> NodeSettings {
+    let (me, role, failover_timeout) = (id(node), Role::Server, timing.failover_timeout());
     NodeSettings {
         consensus: ConsensusSettings {
             me,
             role,
-            stored: StoredTimers::initial(Timing::Lan, failover_timeout),
+            stored: StoredTimers::initial(timing, failover_timeout),
             bootstrapping: node == 1,
             record_versions: CURRENT,
             snapshot_every: SNAPSHOT_EVERY,
@@ -202,7 +202,7 @@ fn settings(node: u128, listen: SocketAddr) -> NodeSettings {
 
 /// Starts a node as `run` does.
 async fn start(
-    node: u128,
+    (node, timing): (u128, Timing),
     parts: NodeParts<openraft_rt_tokio::TokioRuntime>,
     threads: &Handles,
     listener: TcpListener,
@@ -223,7 +223,7 @@ async fn start(
     );
     let others = environment::with_tasks_on(&threads.others, &kept);
     let proxy = proxy(&parts);
-    let settings = settings(node, listen);
+    let settings = settings(node, listen, timing);
     let starting = Node::start(parts, kept.clone(), settings, Arc::new(Healthy));
     let started = threads.consensus.spawn(starting).await.expect("no panic");
     let started = started.expect("it starts");
@@ -264,7 +264,7 @@ impl Running {
         result.expect("accepted");
     }
 
-    fn start(node: u128, issuer: &Cluster) -> Running {
+    fn start(node: u128, timing: Timing, issuer: &Cluster) -> Running {
         let dir = issuer.directory("store");
         let trust = issuer.trust(node);
         let addresses = Arc::<Recorded>::default();
@@ -276,7 +276,16 @@ impl Running {
             let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
             let at = listener.local_addr().expect("its address");
             let (trust, addresses) = (trust.clone(), addresses.clone());
-            let node = start(node, parts, own.handles(), listener, trust, addresses, &dir).await;
+            let node = start(
+                (node, timing),
+                parts,
+                own.handles(),
+                listener,
+                trust,
+                addresses,
+                &dir,
+            )
+            .await;
             (own, at, node)
         });
         Running {
@@ -301,22 +310,29 @@ impl Drop for Running {
     }
 }
 
-/// Three voters; the first creates the cluster.
+/// Three voters; the first creates the cluster. With `wan`, a busy machine causes no failover.
 pub fn cluster(issuer: &Cluster) -> Vec<Running> {
-    cluster_of(NODES, issuer)
+    cluster_of(NODES, Timing::Wan, issuer)
+}
+
+/// Three voters with short leases, for a test that measures their renewals.
+pub fn lan_cluster(issuer: &Cluster) -> Vec<Running> {
+    ha_test_support::stalls::start();
+    cluster_of(NODES, Timing::Lan, issuer)
 }
 
 /// A cluster with an odd number of voters.
-pub fn cluster_of(size: u128, issuer: &Cluster) -> Vec<Running> {
-    ha_test_support::stalls::start();
-    let nodes: Vec<Running> = (1..=size).map(|n| Running::start(n, issuer)).collect();
+pub fn cluster_of(size: u128, timing: Timing, issuer: &Cluster) -> Vec<Running> {
+    let nodes: Vec<Running> = (1..=size)
+        .map(|n| Running::start(n, timing, issuer))
+        .collect();
     let config = ClusterConfig {
         bindings_max: 10,
         ..ClusterConfig::default()
     };
     let mut first = vec![Command::Found {
         cluster_id: id(9),
-        timing: Timing::Lan,
+        timing,
         version: CURRENT.max,
     }];
     first.extend((1..=size).map(|n| Command::AddMember(member(n, nodes[n as usize - 1].at))));
@@ -345,6 +361,16 @@ pub fn cluster_of(size: u128, issuer: &Cluster) -> Vec<Running> {
 
 pub fn owner(nodes: &[Running]) -> Option<usize> {
     nodes.iter().position(|n| n.addresses.holds())
+}
+
+/// Waits until the nodes together have renewed the lease this many more times. Each renewal needs a
+/// reply from another node.
+pub fn await_renewals(nodes: &[Running], count: usize) {
+    let from = boot_now();
+    until("the lease to be renewed", || {
+        let asked = nodes.iter().flat_map(|node| node.addresses.since(from));
+        asked.filter(|(_, asked)| *asked != Asked::Release).count() >= count
+    });
 }
 
 pub fn until(what: &str, mut is: impl FnMut() -> bool) {

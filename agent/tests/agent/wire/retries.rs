@@ -119,7 +119,7 @@ fn a_late_retry_spares_a_new_node_of_the_same_name() {
 }
 
 #[test]
-fn a_0_1_client_drains_a_second_server_without_confirmation() {
+fn draining_a_second_server_needs_a_confirmation() {
     let nodes = cluster(&Cluster::new());
     let holds = who_holds(&nodes);
     let servers = [1, 2, 3].map(|n| format!("{{ name = 's{n}', address = '127.0.1.{n}' }}"));
@@ -134,17 +134,17 @@ fn a_0_1_client_drains_a_second_server_without_confirmation() {
             reply.map(|r| r.into_inner().problems).map_err(|s| s.code())
         });
         assert_eq!(applied.await, Ok(vec![]));
-        for (target, asked, expected) in [
-            ("b/s1", None, Ok(())),
-            ("b/s2", attempt(1, 0), Err(Code::FailedPrecondition)),
-            ("b/s2", None, Ok(())),
+        for (target, yes, expected) in [
+            ("b/s1", false, Ok(())),
+            ("b/s2", false, Err(Code::FailedPrecondition)),
+            ("b/s2", true, Ok(())),
             // The last usable server still needs `force`.
-            ("b/s3", None, Err(Code::FailedPrecondition)),
+            ("b/s3", true, Err(Code::FailedPrecondition)),
         ] {
             let drain = SetStateRequest {
                 target: target.to_owned(),
                 state: "drain".to_owned(),
-                asked,
+                yes,
                 ..SetStateRequest::default()
             };
             let result = with_retries(async || {

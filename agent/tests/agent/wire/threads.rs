@@ -19,10 +19,12 @@ use tonic::Code;
 
 use crate::wire::certificates::{Cluster, id};
 use crate::wire::diffs::with_access;
-use crate::wire::nodes::{Asked, SOON, cluster, owner, until};
+use crate::wire::nodes::{
+    Asked, Running, SOON, await_renewals, cluster, lan_cluster, owner, until,
+};
 
-/// More than ten leases.
-const OCCUPIED: Duration = Duration::from_secs(3);
+/// They span several leases.
+const RENEWALS: usize = 40;
 /// More than the limit of concurrent forwarded requests.
 const QUESTIONS: usize = 300;
 
@@ -76,9 +78,27 @@ impl Drop for Ends {
 }
 
 #[test]
-fn the_lease_survives_while_all_other_threads_are_busy() {
-    let nodes = cluster(&Cluster::new());
+fn the_lease_is_renewed_while_all_other_threads_are_blocked() {
+    renew_beside_blocked_threads(&cluster(&Cluster::new()));
+}
+
+#[test]
+#[ignore = "bounds real time: use tests/run"]
+fn beside_blocked_threads_the_lease_is_renewed_in_time() {
+    let nodes = lan_cluster(&Cluster::new());
     let holds = owner(&nodes).expect("a VIP owner");
+    let from = boot_now();
+    renew_beside_blocked_threads(&nodes);
+    let to = boot_now();
+    for (n, node) in nodes.iter().enumerate().filter(|(n, _)| *n != holds) {
+        assert_eq!(node.addresses.since(from), [], "node {}", n + 1);
+    }
+    kept_throughout(&nodes[holds].addresses.since(from), from, to);
+}
+
+/// The threads stay blocked until the last renewal, so a lease that needed one would never get there.
+fn renew_beside_blocked_threads(nodes: &[Running]) {
+    let holds = owner(nodes).expect("a VIP owner");
     let at = CallTarget {
         node: id(holds as u128 + 1),
         at: nodes[holds].at.to_string(),
@@ -86,8 +106,7 @@ fn the_lease_survives_while_all_other_threads_are_busy() {
     let as_member = nodes[(holds + 1) % nodes.len()].trust.clone();
     let others: Vec<&Handle> = nodes.iter().map(|n| n.others.handle()).collect();
 
-    let from = boot_now();
-    let occupied = Ends(Occupied::all(&others));
+    let _occupied = Ends(Occupied::all(&others));
     let test = control().expect("threads");
     test.block_on(async {
         ask_what_waits(&as_member, &at).await;
@@ -99,16 +118,7 @@ fn the_lease_survives_while_all_other_threads_are_busy() {
         let answer = format!("{answer:?}");
         assert!(answer.contains("InvalidArgument"), "{answer}");
     });
-    while boot_now().saturating_since(from) < OCCUPIED {
-        std::thread::sleep(Duration::from_millis(20));
-    }
-    let to = boot_now();
-    drop(occupied);
-
-    for (n, node) in nodes.iter().enumerate().filter(|(n, _)| *n != holds) {
-        assert_eq!(node.addresses.since(from), [], "node {}", n + 1);
-    }
-    kept_throughout(&nodes[holds].addresses.since(from), from, to);
+    await_renewals(nodes, RENEWALS);
 }
 
 /// Forwards more requests than the limit. The lease thread refuses the excess at once.

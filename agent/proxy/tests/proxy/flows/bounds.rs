@@ -24,7 +24,7 @@ async fn half_of_the_sessions_may_be_flows_and_connections_have_the_rest() {
     let [port] = free_ports(address).await;
     let mut f = udp_frontend(address, &[port]);
     f.spec.listeners.push(PortRange::tcp(port));
-    f.spec.udp_timeout = Duration::from_secs(2);
+    f.spec.udp_timeout = NEVER;
     let settings = settings(2, 8);
     let routes = routes(f, backend_of(a.at));
     let mut lab = Lab::with(settings, routes, TestBinder::new(true)).await;
@@ -51,7 +51,8 @@ async fn half_of_the_sessions_may_be_flows_and_connections_have_the_rest() {
         connections.push((connection, listener.accept().await.unwrap()));
     }
     assert_eq!(lab.proxy.counters().sessions, 8, "TCP keeps its half");
-    // An idle flow expires and makes room.
+    // The flows end with their server, which makes room.
+    lab.change(|_, b| b.servers = vec![server(2, a.at)]);
     assert_eq!(insists(&late, "x").await, "ax");
 }
 
@@ -74,6 +75,10 @@ async fn the_flow_limit_applies_per_client() {
         flows.push(client);
     }
     assert!(is_silent(&sends_from(from, front).await).await);
+    until("the refusal is counted", || {
+        lab.proxy.counters().frontends["f"].limited.last.is_some()
+    })
+    .await;
     let limited = lab.proxy.counters().frontends["f"].limited;
     assert_eq!((limited.connections, limited.last), (1, Some(from)));
     assert_eq!(asks(&sends_to(front).await, "x").await, "ax");
@@ -88,24 +93,22 @@ async fn flows_take_frontend_and_server_slots() {
     f.spec.udp_timeout = Duration::from_millis(1500);
     let mut b = backend_of(a.at);
     b.servers[0].maxconn = 1;
-    let lab = Lab::start(1, routes(f, b)).await;
+    let _lab = Lab::start(1, routes(f, b)).await;
     let front = SocketAddr::new(address, port);
     let (first, second) = (sends_to(front).await, sends_to(front).await);
+    let began = tokio::time::Instant::now();
     asks(&first, "x").await;
     second.send(b"y").await.unwrap();
-    until("it waits for the slot", || {
-        let counters = lab.proxy.counters();
-        counters.servers[&ha_core::base::id::ServerId(1)].queued
-            + counters.backends["b"].queued_for_any
-            == 1
-    })
-    .await;
     // The first one falls silent and ends.
     assert_eq!(hears(&second).await, "ay", "the datagram was queued");
+    let waited = began.elapsed();
+    assert!(waited > Duration::from_secs(1), "{waited:?}");
 }
 
+/// The test must send and count within the 200 ms for which a flow awaits its commit.
 #[tokio::test]
-async fn a_waiting_flow_buffers_its_first_datagrams_and_counts_the_rest() {
+#[ignore = "bounds real time: use tests/run"]
+async fn a_flow_buffers_its_first_datagrams_until_a_commit_in_time() {
     let a = Answering::start("a").await;
     let address = own_address();
     let [port] = free_ports(address).await;

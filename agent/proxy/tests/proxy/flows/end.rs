@@ -18,7 +18,20 @@ async fn lab(timeout: Duration) -> (Lab, SocketAddr, Answering) {
 }
 
 #[tokio::test]
-async fn only_idle_flows_time_out() {
+async fn an_idle_flow_times_out() {
+    let (lab, front, _a) = lab(SILENCE).await;
+    let client = sends_to(front).await;
+    let began = Instant::now();
+    asks(&client, "x").await;
+    until("the flow ends", || lab.proxy.counters().flows == 0).await;
+    assert!(began.elapsed() >= SILENCE / 2, "{:?}", began.elapsed());
+    assert_eq!(lab.server_counters(1).now, 0);
+    assert_eq!(asks(&client, "y").await, "ay", "a new flow");
+}
+
+#[tokio::test]
+#[ignore = "bounds real time: use tests/run"]
+async fn traffic_keeps_a_flow_and_silence_ends_it_in_time() {
     let (lab, front, _a) = lab(SILENCE).await;
     let (quiet, busy) = (sends_to(front).await, sends_to(front).await);
     asks(&quiet, "x").await;
@@ -44,35 +57,27 @@ async fn only_idle_flows_time_out() {
         "{:?}",
         last_sent.elapsed()
     );
-    assert_eq!(lab.server_counters(1).now, 0);
-    assert_eq!(asks(&quiet, "y").await, "ay", "a new flow");
 }
 
 #[tokio::test]
 async fn without_the_lease_nothing_is_answered_and_no_flow_is_left() {
-    let (lab, front, _a) = lab(Duration::from_secs(60)).await;
+    let (lab, front, _a) = lab(NEVER).await;
     let client = sends_to(front).await;
     for _ in 0..3 {
         assert_eq!(asks(&client, "x").await, "ax");
         let end = boot() + Duration::from_millis(100);
         lab.gate.open(end);
-        // Send continuously, to find the time of the last reply.
-        let mut last = boot();
-        while boot() < end + Duration::from_millis(100) {
+        // Send continuously across the end, and mark the datagrams that leave after it.
+        let mut late = 0;
+        while late < 20 {
+            let is_late = boot() >= end;
+            late += u32::from(is_late);
             // The datagram is refused once the listener has closed.
-            let _ = client.send(b"y").await;
-            let answer = timeout(Duration::from_millis(1), client.recv(&mut [0; 9])).await;
-            if let Ok(Ok(_)) = answer {
-                last = boot();
-            }
+            let _ = client.send(&[u8::from(is_late)]).await;
+            let mut answer = [0; 2];
+            let _ = timeout(Duration::from_millis(1), client.recv(&mut answer)).await;
+            assert_ne!(answer[1], 1, "a datagram was answered after the lease");
         }
-        let late = last.saturating_since(end);
-        // This thread may be delayed on a busy machine. The namespace tests use packet timestamps.
-        ha_test_support::assert_timing!(
-            Latency,
-            late < Duration::from_millis(100),
-            "{late:?} after the end"
-        );
         until("no flow is left", || lab.proxy.counters().flows == 0).await;
         assert!(!is_receiving(front), "another process may have the port");
         lab.gate.open(boot() + Duration::from_secs(60));
@@ -87,7 +92,7 @@ async fn without_the_lease_nothing_is_answered_and_no_flow_is_left() {
 
 #[tokio::test]
 pub async fn flows_end_even_if_the_gate_reopens_at_once() {
-    let (lab, front, _a) = lab(Duration::from_secs(60)).await;
+    let (lab, front, _a) = lab(NEVER).await;
     let client = sends_to(front).await;
     asks(&client, "x").await;
     lab.gate.close();
@@ -98,14 +103,18 @@ pub async fn flows_end_even_if_the_gate_reopens_at_once() {
 }
 
 #[tokio::test]
-async fn shutdown_ends_flows_and_is_quick() {
-    let (lab, front, _a) = lab(Duration::from_secs(60)).await;
+async fn shutdown_ends_flows() {
+    let (lab, front, _a) = lab(NEVER).await;
     let client = sends_to(front).await;
     asks(&client, "x").await;
-    let begin = Instant::now();
     lab.proxy.shutdown();
-    ha_test_support::assert_timing!(Latency, begin.elapsed() < Duration::from_secs(1));
     assert!(!is_receiving(front));
+}
+
+#[test]
+#[ignore = "bounds real time: use tests/run"]
+fn a_shutdown_with_flows_ends_in_time() {
+    ha_test_support::assert_ends_within(shutdown_ends_flows, Duration::from_secs(1));
 }
 
 #[tokio::test]

@@ -3,6 +3,7 @@
 use crate::lab::*;
 use ha_core::base::id::ServerId;
 use ha_core::model::{Balance, BindingMode, OnDown, Protocol};
+use ha_core::routing::dispatch::COMMIT_WAIT;
 use ha_core::routing::view::{BackendView, CutReason};
 use ha_proxy::{ProxyEvent, SessionFilter};
 use std::net::SocketAddr;
@@ -76,16 +77,16 @@ async fn sticky_flows_share_a_server_and_wait_for_the_commit() {
     let lab = Lab::with(settings, routes, TestBinder::new(false)).await;
     let (front, from) = (SocketAddr::new(address, port), own_address());
     let first = sends_from(from, front).await;
+    let began = Instant::now();
     first.send(b"1").await.unwrap();
     until("a binding is requested", || {
         !lab.binder.bound_servers().is_empty()
     })
     .await;
     first.send(b"2").await.unwrap();
-    let early = tokio::time::timeout(Duration::from_millis(50), first.recv(&mut [0; 9])).await;
-    assert!(early.is_err(), "nothing is forwarded before the commit");
-    lab.binder.commit_all();
     let reported = [hears(&first).await, hears(&first).await];
+    // No commit comes, so the datagrams wait for its timeout.
+    assert!(began.elapsed() >= COMMIT_WAIT, "{:?}", began.elapsed());
     assert_eq!(
         [&reported[0][1..], &reported[1][1..]],
         ["1", "2"],
@@ -105,14 +106,7 @@ async fn a_closed_port_redispatches_the_buffered_datagrams() {
     a.stop().await;
     let (mut lab, front) = in_front_of(behind).await;
     let client = sends_to(front).await;
-    let began = Instant::now();
     assert_eq!(asks(&client, "hello").await, "bhello", "it was not lost");
-    ha_test_support::assert_timing!(
-        Latency,
-        began.elapsed() < Duration::from_millis(500),
-        "{:?}",
-        began.elapsed()
-    );
     let failed = ServerId(1);
     lab.event(
         "a failed connect",
@@ -128,6 +122,15 @@ async fn a_closed_port_redispatches_the_buffered_datagrams() {
         "one flow all the time"
     );
     assert_eq!(asks(&client, "again").await, "bagain");
+}
+
+#[test]
+#[ignore = "bounds real time: use tests/run"]
+fn a_closed_port_is_skipped_in_time() {
+    ha_test_support::assert_ends_within(
+        a_closed_port_redispatches_the_buffered_datagrams,
+        Duration::from_millis(500),
+    );
 }
 
 #[tokio::test]

@@ -22,8 +22,8 @@ async fn slow_request_headers_time_out() {
     let (server_at, heard) = echoing_paths().await;
     let behind = backend_of(server_at);
     let (lab, at) = http_lab(within(Duration::from_millis(800)), behind).await;
-    let mut slow = Client::of(at).await;
     let begun = Instant::now();
+    let mut slow = Client::of(at).await;
     for byte in "GET / HTTP/1.1\r\nX: yyyyyyyyyyyyyyyyyyyyyyyyyyyy".bytes() {
         // Trickling bytes does not extend the timeout.
         if slow.stream.write_all(&[byte]).await.is_err() {
@@ -38,25 +38,33 @@ async fn slow_request_headers_time_out() {
         (408, Some("close"))
     );
     assert!(waited > Duration::from_millis(790), "{waited:?}");
-    // An idle client gets no error page, whether or not it has sent a request before.
+    // An idle client gets no error page.
     let begun = Instant::now();
-    let mut idle = Client::of(at).await;
-    let mut used = Client::of(at).await;
-    assert_eq!(used.get("/").await.status, 200);
-    assert_eq!(idle.try_hear(true).await, None);
-    assert_eq!(used.try_hear(true).await, None);
+    assert_eq!(Client::of(at).await.try_hear(true).await, None);
+    let waited = begun.elapsed();
+    assert!(waited > Duration::from_millis(790), "{waited:?}");
+    lab.wait_idle().await;
+    assert!(heard.all().is_empty());
+}
+
+#[tokio::test]
+#[ignore = "bounds real time: use tests/run"]
+async fn requests_keep_a_connection_and_silence_ends_it_in_time() {
+    let (server_at, _) = echoing_paths().await;
+    let behind = backend_of(server_at);
+    let (_lab, at) = http_lab(within(Duration::from_millis(800)), behind).await;
+    // The timeout restarts after each response.
+    let mut client = Client::of(at).await;
+    for _ in 0..3 {
+        assert_eq!(client.get("/").await.status, 200);
+        sleep(Duration::from_millis(400)).await;
+    }
+    let begun = Instant::now();
+    assert_eq!(client.get("/").await.status, 200);
+    assert_eq!(client.try_hear(true).await, None);
     let waited = begun.elapsed();
     let bounds = Duration::from_millis(790)..Duration::from_millis(2500);
     ha_test_support::assert_timing!(Latency, bounds.contains(&waited), "{waited:?}");
-    // The timeout restarts after each response.
-    let mut kept = Client::of(at).await;
-    for _ in 0..4 {
-        sleep(Duration::from_millis(400)).await;
-        assert_eq!(kept.get("/").await.status, 200);
-    }
-    drop(kept);
-    lab.wait_idle().await;
-    assert!(heard.all().iter().all(|r| r.value("x").is_none()));
 }
 
 #[tokio::test]
@@ -114,6 +122,20 @@ pub async fn without_a_server_the_client_gets_an_error_page() {
 
 #[tokio::test]
 async fn a_server_that_takes_too_long_is_a_gateway_timeout() {
+    expect_gateway_timeout(NEVER).await;
+}
+
+/// A client that waits for a response is not idle, so its shorter timeout does not apply.
+#[tokio::test]
+#[ignore = "bounds real time: use tests/run"]
+async fn a_waiting_client_gets_its_gateway_timeout_in_time() {
+    let begun = Instant::now();
+    expect_gateway_timeout(Duration::from_millis(300)).await;
+    let waited = begun.elapsed();
+    ha_test_support::assert_timing!(Latency, waited < Duration::from_secs(2), "{waited:?}");
+}
+
+async fn expect_gateway_timeout(client_timeout: Duration) {
     let at = handling(|mut reader| async move {
         reader.head().await?;
         // The server stays silent until the connection closes.
@@ -124,15 +146,13 @@ async fn a_server_that_takes_too_long_is_a_gateway_timeout() {
     let mut behind = backend_of(at);
     behind.server_timeout = Duration::from_millis(700);
     let (lab, at) = http_lab(HttpMode::default(), behind).await;
-    lab.change(|f, _| f.spec.client_timeout = Duration::from_millis(300));
+    lab.change(|f, _| f.spec.client_timeout = client_timeout);
     let mut client = Client::of(at).await;
     let begun = Instant::now();
-    // A client that waits for a response is not idle, so its shorter timeout does not apply.
     let answer = client.get("/").await;
     assert_eq!(answer.status, 504);
     let waited = begun.elapsed();
-    let bounds = Duration::from_millis(690)..Duration::from_millis(2000);
-    ha_test_support::assert_timing!(Latency, bounds.contains(&waited), "{waited:?}");
+    assert!(waited > Duration::from_millis(690), "{waited:?}");
     lab.wait_idle().await;
     assert_eq!(lab.server_counters(1).now, 0);
 }

@@ -102,7 +102,8 @@ pub async fn an_accepted_job_waits_for_a_server_and_a_request_does_not() {
 }
 
 #[tokio::test]
-async fn a_slow_job_waits_for_a_server_after_its_retries() {
+#[ignore = "bounds real time: use tests/run"]
+async fn a_slow_job_outlasts_its_retries_if_each_byte_comes_in_time() {
     let listener = in_time(TcpListener::bind((own_address(), 0))).await;
     let address = listener.local_addr().unwrap();
     drop(listener);

@@ -56,13 +56,16 @@ async fn the_end_of_the_pause_resets_sessions_without_a_notification() {
         expect_reset(client).await;
         assert!(boot() >= end, "not before its end");
     }
-    let late = boot() - end;
-    ha_test_support::assert_timing!(
-        Latency,
-        late < Duration::from_millis(100),
-        "{late:?}: 10 ms and what a busy machine adds"
-    );
     until("the listener is closed", || !is_listening(front)).await;
+}
+
+#[test]
+#[ignore = "bounds real time: use tests/run"]
+fn a_pause_ends_in_time() {
+    ha_test_support::assert_ends_within(
+        the_end_of_the_pause_resets_sessions_without_a_notification,
+        Duration::from_millis(350),
+    );
 }
 
 #[tokio::test]
@@ -212,7 +215,8 @@ async fn a_stalled_worker_fails_the_self_check_after_several_readings() {
 
 /// A handover would take the backlog of clients to the next node, and from there to the next.
 #[tokio::test]
-async fn a_worker_that_works_through_a_backlog_passes_the_self_check() {
+#[ignore = "bounds real time: use tests/run"]
+async fn a_worker_with_a_backlog_answers_the_self_check_in_time() {
     let stuck = stuck_proxy(Duration::from_millis(100)).await;
     let mut backlog = Vec::new();
     for _ in 0..30 {
@@ -227,16 +231,20 @@ async fn a_worker_that_works_through_a_backlog_passes_the_self_check() {
 }
 
 #[tokio::test]
-pub async fn shutdown_resets_sessions_and_is_quick() {
+pub async fn shutdown_resets_sessions() {
     let (lab, front) = Lab::in_front_of(2, echo_server("a").await).await;
     let mut clients = sessions(front, 10).await;
-    let begin = tokio::time::Instant::now();
     lab.proxy.shutdown();
-    ha_test_support::assert_timing!(Latency, begin.elapsed() < Duration::from_secs(1));
     for client in &mut clients {
         expect_reset(client).await;
     }
     assert!(!is_listening(front));
+}
+
+#[test]
+#[ignore = "bounds real time: use tests/run"]
+fn a_shutdown_with_sessions_ends_in_time() {
+    ha_test_support::assert_ends_within(shutdown_resets_sessions, Duration::from_secs(1));
 }
 
 #[tokio::test]

@@ -189,11 +189,14 @@ async fn a_missing_proxy_header_times_out() {
     expect_reset(&mut silent).await;
     expect_reset(&mut slow).await;
     let waited = begun.elapsed();
-    assert!(
-        waited > Duration::from_secs(4) && waited < Duration::from_secs(8),
-        "{waited:?}"
-    );
+    assert!(waited > Duration::from_secs(4), "{waited:?}");
     lab.wait_idle().await;
+}
+
+#[test]
+#[ignore = "bounds real time: use tests/run"]
+fn a_missing_proxy_header_is_given_up_in_time() {
+    ha_test_support::assert_ends_within(a_missing_proxy_header_times_out, Duration::from_secs(8));
 }
 
 #[tokio::test]

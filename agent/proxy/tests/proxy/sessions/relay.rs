@@ -166,7 +166,24 @@ pub async fn an_answer_given_while_the_client_still_sends_arrives() {
 }
 
 #[tokio::test]
-async fn an_idle_timeout_on_either_side_resets_the_session() {
+async fn a_silent_session_is_reset_by_the_idle_timeout_of_either_side() {
+    let idle = Duration::from_millis(300);
+    for (client_timeout, server_timeout) in [(idle, Duration::ZERO), (Duration::ZERO, idle)] {
+        let (lab, at) = Lab::in_front_of(1, echo_server("a").await).await;
+        lab.change(|f, b| {
+            f.spec.client_timeout = client_timeout;
+            b.server_timeout = server_timeout;
+        });
+        let began = Instant::now();
+        expect_refused(at).await;
+        assert!(began.elapsed() > idle * 2 / 3, "{:?}", began.elapsed());
+        lab.wait_idle().await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "bounds real time: use tests/run"]
+async fn traffic_keeps_a_session_and_silence_ends_it_in_time() {
     for (client_ms, server_ms) in [(300, 0), (0, 300)] {
         let at = echo_server("a").await;
         let (address, [port]) = (own_address(), free_ports(own_address()).await);

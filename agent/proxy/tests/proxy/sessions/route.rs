@@ -18,7 +18,7 @@ async fn a_frontend_that_turns_direct_resets_its_sessions_and_accepts_no_more() 
     lab.change(|frontend, _| frontend.spec.forward = ha_core::model::ForwardMode::Direct);
     expect_reset(&mut client).await;
     // The listener closes a moment later.
-    let deadline = Instant::now() + Duration::from_secs(10);
+    let deadline = Instant::now() + BOUND;
     while try_name(at).await.is_some() {
         assert!(Instant::now() < deadline, "clients are still served");
     }
@@ -38,11 +38,18 @@ async fn without_a_usable_server_a_silent_client_is_reset() {
         let begin = Instant::now();
         expect_refused(at).await;
         // A client gets this long to begin a job, which would wait for a server.
-        let grace = Duration::from_secs(1);
-        let late = begin.elapsed().checked_sub(grace).expect("a whole second");
-        ha_test_support::assert_timing!(Latency, late < Duration::from_millis(500));
+        assert!(begin.elapsed() >= Duration::from_secs(1));
         lab.wait_idle().await;
     }
+}
+
+#[test]
+#[ignore = "bounds real time: use tests/run"]
+fn three_silent_clients_are_reset_in_time() {
+    ha_test_support::assert_ends_within(
+        without_a_usable_server_a_silent_client_is_reset,
+        Duration::from_secs(4),
+    );
 }
 
 #[tokio::test]
@@ -90,13 +97,15 @@ async fn without_redispatch_the_same_server_is_tried_again_after_a_pause() {
     let mut b = backend("b", vec![server(1, refusing), server(2, other)]);
     (b.balance, b.redispatch, b.connect_timeout) =
         (Balance::First, false, Duration::from_millis(300));
+    // The retries must outlast any delay of this thread.
+    b.retries = 100;
     let (mut lab, at) = Lab::tcp(1, b).await;
+    let begin = Instant::now();
     let mut client = connect(at).await;
     let expected = ProxyEvent::ConnectFailed {
         server: ServerId(1),
     };
     lab.event("the first failure", |e| *e == expected).await;
-    let begin = Instant::now();
     let back = tokio::net::TcpListener::bind(refusing).await.unwrap();
     let (mut arrived, _) = in_time(back.accept()).await;
     assert!(

@@ -86,7 +86,8 @@ async fn acks_and_the_fin_share_packets_with_data() {
 }
 
 #[tokio::test]
-async fn a_server_greeting_does_not_wait_for_the_handshake() {
+#[ignore = "bounds real time: use tests/run"]
+async fn a_server_greeting_arrives_in_time() {
     let (_lab, at, listener) = start(Mode::Tcp).await;
     assert!(succeeds(|| {
         let (began, mut client) = (Instant::now(), client_of(at));
@@ -98,7 +99,8 @@ async fn a_server_greeting_does_not_wait_for_the_handshake() {
 }
 
 #[tokio::test]
-async fn peers_that_use_nagles_algorithm_do_not_wait_for_an_ack() {
+#[ignore = "bounds real time: use tests/run"]
+async fn peers_that_use_nagles_algorithm_get_their_acks_in_time() {
     let http = Mode::Http(HttpMode::default());
     let (lab, at, listener) = start(http).await;
     for mode in [http, Mode::Tcp] {

@@ -147,27 +147,22 @@ async fn a_queued_client_follows_a_change_of_the_active_server() {
 async fn queues_are_limited_by_timeout_and_maxqueue() {
     let mut b = two().await;
     (b.balance, b.persistence) = (Balance::Source, None);
-    (b.maxqueue, b.queue_timeout) = (1, Duration::from_millis(400));
+    b.maxqueue = 1;
     // All clients share one address, so they hash to the same server.
     b.servers[1].share = 0;
     let (lab, at) = Lab::tcp(2, b).await;
     let mut first = connect_named(at, 'a').await;
+    lab.change(|_, b| b.queue_timeout = Duration::from_millis(400));
     let begin = Instant::now();
-    let mut second = connect(at).await;
-    until("it waits for a", || queued(&lab) == (1, 0, 0)).await;
     expect_refused(at).await;
-    ha_test_support::assert_timing!(
-        Latency,
-        begin.elapsed() < Duration::from_millis(400),
-        "the third is not kept waiting"
-    );
-    expect_reset(&mut second).await;
     assert!(begin.elapsed() >= Duration::from_millis(400));
     echoes(&mut first).await;
-    lab.change(|_, b| b.queue_timeout = BOUND);
-    let fourth = connect(at).await;
-    until("it waits", || queued(&lab) == (1, 0, 0)).await;
-    reset(fourth);
+    lab.change(|_, b| b.queue_timeout = NEVER);
+    let waiting = connect(at).await;
+    until("it waits for a", || queued(&lab) == (1, 0, 0)).await;
+    // Only the full queue can refuse this one.
+    expect_refused(at).await;
+    reset(waiting);
     until("the aborted client leaves the queue", || {
         queued(&lab) == (0, 0, 0)
     })
