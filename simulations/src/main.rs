@@ -5,6 +5,7 @@ use clap::builder::{PossibleValue, PossibleValuesParser};
 use ha_simulations::cluster::Run;
 use ha_simulations::cluster::plan::Theme;
 use ha_simulations::cluster::planted::{self, Planted};
+use ha_simulations::cluster::site::Scenario;
 use ha_simulations::sweep::{self, Sweep};
 use ha_simulations::{controllers, shrink};
 use std::process::ExitCode;
@@ -35,10 +36,13 @@ struct Args {
     /// Make the last node a witness.
     #[arg(long, requires = "nodes")]
     witness: bool,
-    /// Scenario to focus on. By default, a sweep cycles through random faults and the themes that
+    /// Theme to focus on. By default, a sweep cycles through random faults and the themes that
     /// do not need --theme.
     #[arg(long, value_parser = themes())]
     theme: Option<String>,
+    /// Scenario of the theme `site`. The default is `mixed`.
+    #[arg(long, value_parser = PossibleValuesParser::new(Scenario::words()))]
+    scenario: Option<String>,
     /// Failover timeout in milliseconds. The default is 300, as with `timing = "lan"`.
     #[arg(long = "promise", value_parser = clap::value_parser!(u64).range(300..=2000), conflicts_with = "controllers")]
     failover_timeout: Option<u64>,
@@ -75,6 +79,12 @@ fn themes() -> PossibleValuesParser {
 
 fn main() -> ExitCode {
     let args = Args::parse();
+    let theme = args.theme.as_deref().and_then(Theme::named);
+    let scenario = args.scenario.as_deref().and_then(Scenario::named);
+    if scenario.is_some() && theme != Some(Theme::Site) {
+        eprintln!("--scenario needs --theme site");
+        return ExitCode::from(2);
+    }
     if args.controllers {
         return controllers::main(
             args.seed,
@@ -104,7 +114,6 @@ fn main() -> ExitCode {
             }
         },
     };
-    let theme = args.theme.as_deref().and_then(Theme::named);
     let run = |seed: u64| {
         let length = args.seconds * 1000;
         let usual = || Run::themed(seed, length, theme.unwrap_or(Theme::of(seed)));
@@ -113,6 +122,7 @@ fn main() -> ExitCode {
             (run.nodes, run.witness) = (nodes, args.witness);
         }
         run.theme = theme.unwrap_or(run.theme);
+        run.scenario = scenario.unwrap_or(run.scenario);
         run.failover_timeout = args.failover_timeout.unwrap_or(run.failover_timeout);
         run
     };

@@ -3,6 +3,7 @@
 use crate::cluster::counts::Counts;
 use crate::cluster::plan::{KINDS, Theme, is_for_a_theme, word};
 use crate::cluster::planted::{self, Bug, Planted};
+use crate::cluster::site::Scenario;
 use crate::cluster::{Outcome, Run, direct, run};
 use std::collections::BTreeSet;
 use std::process::ExitCode;
@@ -66,6 +67,11 @@ pub fn replay(run: &Run) -> String {
         format!(" --theme {}", run.theme.word())
     };
     let usual = Run::themed(run.seed, run.length, run.theme);
+    let scenario = if run.theme == Theme::Site && run.scenario != usual.scenario {
+        format!(" --scenario {}", run.scenario.word())
+    } else {
+        String::new()
+    };
     let is_usual = (run.nodes, run.witness) == (usual.nodes, usual.witness);
     let sized = match (is_usual, run.witness) {
         (true, _) => String::new(),
@@ -81,7 +87,7 @@ pub fn replay(run: &Run) -> String {
         format!(" --promise {}", run.failover_timeout)
     };
     format!(
-        "cargo run --release -p ha-simulations -- --seed {}{sized} --seconds {}{theme}{failover_timeout}{planted} --trace",
+        "cargo run --release -p ha-simulations -- --seed {}{sized} --seconds {}{theme}{scenario}{failover_timeout}{planted} --trace",
         run.seed,
         run.length / 1000
     )
@@ -160,7 +166,7 @@ impl Sweep {
             );
             return ExitCode::from(1);
         }
-        let missing = total.missing(self.theme);
+        let missing = total.missing(self.theme, make(self.from).scenario);
         if total.runs >= COVERAGE_FROM && !missing.is_empty() {
             println!(
                 "the sweep never covered: {}; check the weights in cluster/fault_kinds.rs",
@@ -220,7 +226,7 @@ impl Total {
     }
 
     /// The missing coverage. A theme needs only the faults that it planned.
-    fn missing(&self, theme: Option<Theme>) -> Vec<&'static str> {
+    fn missing(&self, theme: Option<Theme>, scenario: Scenario) -> Vec<&'static str> {
         let all = KINDS.iter().filter(|(kind, ..)| !is_for_a_theme(*kind));
         let wanted: Vec<&str> = match theme {
             None => all
@@ -230,7 +236,8 @@ impl Total {
             Some(theme) if theme.copies_machines() => vec!["claims", "recoveries"],
             Some(Theme::Timing) => crate::cluster::timing::MUST_HAPPEN.to_vec(),
             Some(Theme::Survivors) => crate::cluster::survivors::MUST_HAPPEN.to_vec(),
-            Some(Theme::Site) => crate::cluster::site::must_happen(),
+            Some(Theme::StoppedUpgrade) => crate::cluster::stopped_upgrade::MUST_HAPPEN.to_vec(),
+            Some(Theme::Site) => crate::cluster::site::must_happen(scenario),
             Some(Theme::Direct) => {
                 let planned = self.planned.iter().copied();
                 planned.chain(direct::MUST_HAPPEN).collect()

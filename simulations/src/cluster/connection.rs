@@ -254,7 +254,7 @@ impl<'a> Connection<'a> {
         self.slot = None;
         self.running.driver.send(Event::ConnectFailed(id));
         self.failed.push(id);
-        // Every second client gets no answer, as from an older agent.
+        // Every second client gets no answer, as if the query were lost.
         let node = server.address.and_then(|a| self.universe.node_with(a));
         let is_answered = ask_agent == AskAgent::IfSlowOrRefused
             && self.client.is_multiple_of(2)

@@ -154,6 +154,15 @@ impl Disk {
         };
     }
 
+    /// Removes the end of the log and the mark of its last commit. The agent must be stopped.
+    pub fn drop_entries_after_snapshot(&self) {
+        let mut s = self.lock();
+        let covered = s.seen.covered();
+        s.seen.log.retain(|index, _| *index <= covered);
+        s.seen.meta.remove(&Meta::Committed);
+        s.durable = s.seen.clone();
+    }
+
     /// A new disk with everything that was written to this one.
     pub fn duplicate(&self) -> Disk {
         let (copy, image) = (Disk::new(self.planted), self.lock().seen.clone());

@@ -52,6 +52,7 @@ pub mod site;
 pub mod slots;
 mod stalls;
 pub mod state;
+pub mod stopped_upgrade;
 pub mod survivors;
 pub mod tamper;
 pub mod timing;
@@ -104,6 +105,8 @@ pub struct Run {
     /// The failover timeout, in milliseconds.
     pub failover_timeout: u64,
     pub theme: Theme,
+    /// Applies only to the theme `site`.
+    pub scenario: site::Scenario,
     pub planted: Planted,
     /// Replaces the faults drawn from the seed.
     pub faults: Option<Vec<Fault>>,
@@ -149,6 +152,7 @@ impl Run {
                 _ => FAILOVER_TIMEOUT,
             },
             theme,
+            scenario: site::Scenario::default(),
             planted: Planted::Nothing,
             faults: None,
             print_trace: false,
@@ -180,7 +184,8 @@ pub fn run(mut run: Run) -> Outcome {
         run.witness &= run.nodes > 2 || run.theme != Theme::Survivors;
     }
     if run.theme == Theme::Site {
-        (run.nodes, run.witness) = (run.nodes.clamp(2, 3), false);
+        run.nodes = run.nodes.clamp(run.scenario.nodes_min(), 3);
+        run.witness = false;
         run.failover_timeout = Run::themed(run.seed, run.length, run.theme).failover_timeout;
     }
     panics::install_hook();
@@ -290,6 +295,7 @@ async fn live(universe: &Arc<Universe>, faults: &[Fault], length: u64) {
             return site::run(universe, setup.clone()).await;
         }
         match (universe.theme, universe.survivors) {
+            (Theme::StoppedUpgrade, _) => stopped_upgrade::run(universe).await,
             (_, Some(setup)) => survivors::run(universe, setup).await,
             (Theme::Reverts | Theme::Clones, _) => vm_copies::run(universe).await,
             (Theme::Direct, _) => direct::run(universe, faults, length).await,
@@ -316,7 +322,6 @@ async fn serve_under_faults(universe: &Arc<Universe>, faults: &[Fault]) {
     evil::start(universe);
     if universe.theme == Theme::Upgrading {
         upgrade::upgrade_outdated(universe);
-        upgrade::propose_newer_commands(universe);
     }
     faults::carry_out(universe, faults).await;
     recovery_check::recover(universe, &served).await;

@@ -132,10 +132,17 @@ pub async fn history(
     to: CallTarget,
     request: HistoryRequest,
     within: Duration,
-) -> Result<Option<HistoryReply>, CallError> {
+) -> Result<HistoryReply, CallError> {
     let refused = || CallError::Unreachable("connection refused".to_owned());
     match (universe.planted, &request) {
-        (Planted::HistoriesNotCompared, HistoryRequest::Compare { .. }) => return Ok(None),
+        (Planted::HistoriesNotCompared, HistoryRequest::Compare { history, .. }) => {
+            // The caller's own history always agrees with its log.
+            return Ok(HistoryReply {
+                history: history.clone(),
+                diverged: false,
+                original: None,
+            });
+        }
         (Planted::OriginalNotAsked, HistoryRequest::Query)
         | (Planted::VoteNotSurrendered, HistoryRequest::TakeOver { .. }) => return Err(refused()),
         _ => {}
@@ -162,11 +169,7 @@ pub async fn history(
         })
         .await;
         hop(target, from.node).await;
-        reply
-            .ok()
-            .and_then(Result::ok)
-            .map(Some)
-            .ok_or_else(refused)
+        reply.ok().and_then(Result::ok).ok_or_else(refused)
     };
     let late = |_| Err(CallError::NoAnswer("in time".to_owned()));
     tokio::time::timeout(scheduler::in_world(within.min(KEEPALIVE)), exchange)

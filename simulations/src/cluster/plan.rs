@@ -206,7 +206,12 @@ fn next_of(theme: Theme, rng: &mut Rng, nodes: usize, at: u64) -> Option<(Vec<Fa
             let fault = fault_of(rng, kind, nodes, at);
             Some((vec![fault], at + fault.lasts + rng.between(200, 2500)))
         }
-        Theme::Reverts | Theme::Clones | Theme::Timing | Theme::Survivors | Theme::Site => None,
+        Theme::Reverts
+        | Theme::Clones
+        | Theme::Timing
+        | Theme::Survivors
+        | Theme::Site
+        | Theme::StoppedUpgrade => None,
         Theme::Evil => Some(next_evil(rng, at)),
         Theme::Direct => Some(next_direct(rng, nodes, at)),
         Theme::Alone => {

@@ -176,6 +176,8 @@ pub enum Planted {
     SnapshotNotAwaited,
     /// A node with a missing log starts a new one and votes again.
     ForgetsInSilence,
+    /// An upgrade keeps the snapshot and drops the log entries after it.
+    UpgradeDropsTail,
     /// After a handover starts, only its target gets votes.
     VotesForTargetOnly,
     /// Lease requests wait for the state machine.
@@ -305,6 +307,7 @@ impl Bug {
     pub fn run(&self, seed: u64, length: u64) -> Run {
         let mut run = Run {
             planted: self.planted,
+            scenario: super::site::Scenario::ROUTINE,
             ..Run::themed(seed, length, self.theme)
         };
         // A broken grant matters only if another leader is elected during the lease.

@@ -31,6 +31,7 @@ mod pauses;
 mod problems;
 mod proxy;
 mod rebalancing;
+mod scenario;
 mod services;
 mod session;
 mod setup;
@@ -45,6 +46,7 @@ pub use host::Host;
 pub use machines::{
     identify_listeners, listeners, probe, save_listeners, saved_listeners, shortage,
 };
+pub use scenario::Scenario;
 pub use setup::{SIZES, Setup, timing_of};
 pub use tamper::on_event;
 

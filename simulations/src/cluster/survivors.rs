@@ -21,7 +21,6 @@ use super::scheduler::{self, WORLD};
 use super::universe::Universe;
 use super::{trace, vm_copies};
 use ha_core::base::hash::mix;
-use ha_core::base::version::RecordVersion;
 use site::Site;
 use std::sync::Arc;
 
@@ -88,19 +87,15 @@ pub struct Setup {
     pub shares_network: bool,
     /// Whether the leader demotes silent voters.
     pub changes_voters: bool,
-    /// The node whose controller keeps the waits of record version 3.
-    misses_activation: Option<usize>,
-    /// One bit for each node whose controller keeps the rules of record version 4.
-    older_nodes: u8,
 }
 
 impl Setup {
-    /// The record version whose rules the node follows, unless that is the current one.
-    fn older_version_of(self, node: usize) -> Option<RecordVersion> {
-        if self.misses_activation == Some(node) {
-            return Some(RecordVersion(3));
+    /// For a theme that needs `"serve"` with fixed voters, and plays its own scenario.
+    pub fn with_fixed_voters(run: &super::Run) -> Setup {
+        Setup {
+            changes_voters: false,
+            ..Setup::of(run)
         }
-        (self.older_nodes & (1 << node) != 0).then_some(RecordVersion(4))
     }
 
     pub fn of(run: &super::Run) -> Setup {
@@ -112,18 +107,8 @@ impl Setup {
         };
         let scenario = tamper::scenario(run.planted).unwrap_or(usual);
         let drawn = mix(run.seed ^ 0x7375_7276);
-        let ages = mix(drawn ^ 5);
-        // An older node gives two owners there.
-        let may_mix = scenario != Scenario::DeadPath;
         Setup {
             scenario,
-            older_nodes: if may_mix && ages.is_multiple_of(3) {
-                (ages >> 8) as u8
-            } else {
-                0
-            },
-            misses_activation: Some(mix(drawn) as usize % 8)
-                .filter(|_| may_mix && run.failover_timeout > super::FAILOVER_TIMEOUT),
             shares_network: !drawn.is_multiple_of(3),
             changes_voters: match scenario {
                 Scenario::Revert | Scenario::Leaving | Scenario::Removal => true,

@@ -151,7 +151,8 @@ pub fn answered(
     };
     if universe.planted == Planted::Impersonates {
         let report = Arc::make_mut(&mut reply.report);
-        (report.record_versions, report.agent_version) = (NEW, "0.2".to_owned());
+        report.record_versions = NEW;
+        report.agent_version = format!("0.{}", NEW.max);
     }
     reply.result = match (universe.planted, reply.result) {
         (Planted::GrantsToTwo, Err(LeaseRefusal::GrantedTo(_) | LeaseRefusal::LaterTerm(_)))

@@ -42,7 +42,7 @@ pub struct Universe {
     size: usize,
     pub planted: Planted,
     pub theme: Theme,
-    /// Set in the theme `survivors`.
+    /// Set in the theme `survivors`, and in a third of the runs of `stopped-upgrade`.
     pub survivors: Option<survivors::Setup>,
     /// Set in the theme `site`.
     pub site: Option<Arc<super::site::Setup>>,
@@ -103,7 +103,13 @@ impl Universe {
             size: run.nodes,
             planted,
             theme,
-            survivors: (theme == Theme::Survivors).then(|| survivors::Setup::of(run)),
+            survivors: match theme {
+                Theme::Survivors => Some(survivors::Setup::of(run)),
+                Theme::StoppedUpgrade if run.seed % 3 == 1 => {
+                    Some(survivors::Setup::with_fixed_voters(run))
+                }
+                _ => None,
+            },
             site: (theme == Theme::Site).then(|| Arc::new(super::site::Setup::of(run))),
             failover_timeout: Duration::from_millis(run.failover_timeout),
             slots_each: match run.theme {

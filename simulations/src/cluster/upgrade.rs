@@ -5,17 +5,19 @@ use super::plan::Theme;
 use super::scheduler::{self, WORLD};
 use super::trace;
 use super::universe::Universe;
-use ha_core::base::id::NodeId;
 use ha_core::base::version::{CURRENT, RecordVersion, VersionRange};
-use ha_core::state::command::Command;
-use ha_node::consensus::ProposeError;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The record versions of release 0.2.0.
+/// The record versions of release 0.7.0, from which a rolling upgrade starts.
 pub const OLD: VersionRange = VersionRange {
     min: RecordVersion(1),
-    max: RecordVersion(1),
+    max: RecordVersion(6),
+};
+/// The record versions of an agent whose cluster must stop for the upgrade.
+pub const TOO_OLD: VersionRange = VersionRange {
+    min: RecordVersion(1),
+    max: RecordVersion(5),
 };
 /// The record versions of the upgraded agent.
 pub const NEW: VersionRange = CURRENT;
@@ -26,8 +28,12 @@ pub const ACTIVATE_AFTER: Duration = Duration::from_secs(2);
 const POLL_MS: u64 = 1500;
 
 /// Returns the record versions of the agent that creates the cluster.
-pub fn initial(theme: Theme) -> VersionRange {
-    if theme == Theme::Upgrading { OLD } else { NEW }
+pub const fn initial(theme: Theme) -> VersionRange {
+    match theme {
+        Theme::Upgrading => OLD,
+        Theme::StoppedUpgrade => TOO_OLD,
+        _ => NEW,
+    }
 }
 
 /// Installs another agent version and starts it after `lasts` milliseconds.
@@ -76,36 +82,4 @@ pub fn complete(universe: &Arc<Universe>, node: usize) {
         universe.kill(node);
         universe.with(|s| s.nodes[node].program = NEW);
     }
-}
-
-/// Keeps proposing a command of version 2, which may reach the log only once that is active. The
-/// command names no member, so it changes nothing.
-pub fn propose_newer_commands(universe: &Arc<Universe>) {
-    const NEEDS: RecordVersion = RecordVersion(2);
-    let universe = universe.clone();
-    scheduler::spawn_on(WORLD, async move {
-        loop {
-            scheduler::world_ms(700).await;
-            let Some((at, leader)) = universe.leader() else {
-                continue;
-            };
-            let proposed = agent::stamped(&leader, Command::ForgetMember(NodeId::default()));
-            let (before, whole) = (leader.consensus.versions().writes(), universe.clone());
-            scheduler::spawn_on(at, async move {
-                let answer = leader.consensus.propose(proposed).await;
-                let after = leader.consensus.versions().writes();
-                whole.with(|s| match answer {
-                    Ok(_) if after < NEEDS => s.check(Err(format!(
-                        "versions: node-{at} wrote a command that version {before} lacks"
-                    ))),
-                    Ok(_) => s.counts.add("newer commands written"),
-                    Err(ProposeError::NotYet(_)) if before >= NEEDS => s.check(Err(format!(
-                        "versions: node-{at} refused a command that version {before} supports"
-                    ))),
-                    Err(ProposeError::NotYet(_)) => s.counts.add("newer commands refused"),
-                    Err(_) => {}
-                });
-            });
-        }
-    });
 }

@@ -100,7 +100,7 @@ impl Peers for NodeWorld {
         to: CallTarget,
         request: HistoryRequest,
         within: Duration,
-    ) -> Boxed<Result<Option<HistoryReply>, CallError>> {
+    ) -> Boxed<Result<HistoryReply, CallError>> {
         let from = Sender {
             node: self.me,
             id: self.id,

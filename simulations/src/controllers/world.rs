@@ -120,6 +120,7 @@ impl World {
             node.rate = rng.within(995_000, 1_005_000); // Half a percent of drift, either connection.
             node.start(0, false);
         }
+        std::sync::Arc::make_mut(&mut state.facts).active_version = CURRENT.max;
         let n = all.len();
         let timeout = (0..n)
             .map(|_| rng.within(ELECTION_US.0, ELECTION_US.1))

@@ -2,6 +2,8 @@
 
 use ha_simulations::cluster::counts::Counts;
 use ha_simulations::cluster::plan::{Fault, Kind, Theme};
+use ha_simulations::cluster::site::Scenario;
+use ha_simulations::cluster::stopped_upgrade;
 use ha_simulations::cluster::{FAILOVER_TIMEOUT, LONG_FAILOVER_TIMEOUT, Run, planted, run};
 use ha_simulations::sweep::replay;
 
@@ -51,8 +53,12 @@ fn seeds_that_once_failed_do_not_fail_again() {
         let named = words.get(2).map(|t| Theme::named(t).expect("a theme"));
         let theme = named.unwrap_or(Theme::of(number(0)));
         let mut again = Run::themed(number(0), number(1) * SECONDS, theme);
-        if words.len() > 3 {
-            again.failover_timeout = number(3);
+        match words.get(3) {
+            Some(word) if theme == Theme::Site => {
+                again.scenario = Scenario::named(word).expect("a scenario");
+            }
+            Some(_) => again.failover_timeout = number(3),
+            None => {}
         }
         assert_eq!(
             run(again.clone()).violation,
@@ -123,14 +129,21 @@ fn clusters_go_from_one_version_to_the_next() {
         "downgrades refused",
         "snapshots installed",
         "memberships shrunk",
-        "newer commands refused",
-        "newer commands written",
     ];
     for what in must {
         assert!(
             counts.of.contains_key(what),
             "{what} never happened: {counts:?}"
         );
+    }
+}
+
+#[test]
+#[ignore = "takes minutes: use tests/run --simulation"]
+fn a_stopped_old_cluster_serves_again_once_a_majority_is_upgraded() {
+    let counts = passing_runs(Theme::StoppedUpgrade, 0..20, 20);
+    for what in stopped_upgrade::MUST_HAPPEN {
+        assert!(counts.get(what) > 0, "{what} never happened: {counts:?}");
     }
 }
 

@@ -1,5 +1,5 @@
 //! No node applies a record version that it does not support. The active version never falls, and
-//! rises only to one that every member has supported.
+//! rises only to one that every member has supported, except by the rebase of a stopped cluster.
 
 use ha_core::base::id::NodeId;
 use ha_core::base::version::{RecordVersion, VersionRange};
@@ -44,7 +44,8 @@ impl Versions {
         if now == RecordVersion::default() {
             return Ok(false);
         }
-        if !record_versions.contains(now) {
+        // An agent replays entries of every earlier version.
+        if now > record_versions.max {
             return Err(format!(
                 "versions: node-{me} supports {record_versions} but applied entry {index} of version {now}"
             ));
@@ -58,9 +59,15 @@ impl Versions {
                 self.active
             ));
         }
-        let is_new = now > self.newest();
+        let before = self.newest();
+        let is_new = now > before;
+        let is_founding = before == RecordVersion::default();
+        let is_rebase = !is_founding && before < record_versions.min && now == record_versions.max;
         let silent = |m: &&ha_core::model::Member| self.spoke.get(&m.id).is_none_or(|s| *s < now);
-        if is_new && let Some(member) = facts.members.values().find(silent) {
+        if is_new
+            && !is_rebase
+            && let Some(member) = facts.members.values().find(silent)
+        {
             return Err(format!(
                 "versions: version {now} is active, but {} has never supported it",
                 member.name
@@ -68,7 +75,7 @@ impl Versions {
         }
         let (first, last) = self.active.entry(now).or_insert((index, index));
         (*first, *last) = (index.min(*first), index.max(*last));
-        Ok(is_new && now > RecordVersion(1))
+        Ok(is_new && !is_founding)
     }
 
     /// Checks a halt for an unsupported version. `noted` is the version that `me` was about to
@@ -80,7 +87,7 @@ impl Versions {
         noted: Option<RecordVersion>,
     ) -> Result<(), String> {
         let newest = noted.unwrap_or_default().max(self.newest());
-        if record_versions.contains(newest) {
+        if newest <= record_versions.max {
             return Err(format!(
                 "versions: node-{me} halted although it supports {record_versions} and the newest active version is {newest}"
             ));

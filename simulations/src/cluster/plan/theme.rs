@@ -64,10 +64,12 @@ pub enum Theme {
     Survivors,
     /// Devices print through a shipped profile during a site's routine events.
     Site,
+    /// A cluster that is too old for a rolling upgrade stops, and its nodes return upgraded.
+    StoppedUpgrade,
 }
 
 impl Theme {
-    pub const ALL: [(&'static str, Theme); 30] = [
+    pub const ALL: [(&'static str, Theme); 31] = [
         ("anything", Theme::Anything),
         ("restart-all", Theme::RestartAll),
         ("blinks", Theme::Blinks),
@@ -98,6 +100,7 @@ impl Theme {
         ("timing", Theme::Timing),
         ("survivors", Theme::Survivors),
         ("site", Theme::Site),
+        ("stopped-upgrade", Theme::StoppedUpgrade),
     ];
 
     /// Whether a run is one scenario with a copied machine instead of a plan of faults.

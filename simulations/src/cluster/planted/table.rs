@@ -756,6 +756,16 @@ pub const ALL: &[Bug] = &[
         &["versions"],
     ),
     bug(
+        "upgrade-drops-tail",
+        Planted::UpgradeDropsTail,
+        Theme::StoppedUpgrade,
+        &[
+            "the ideal cluster",
+            "what was acknowledged survives",
+            "same log, same state",
+        ],
+    ),
+    bug(
         "speaks-for-others",
         Planted::Impersonates,
         Theme::Upgrading,

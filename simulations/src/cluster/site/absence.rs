@@ -4,12 +4,11 @@
 //! does better if the standby fails. The choices depend only on the seed, so that two voter
 //! policies meet the same faults.
 
-use super::calendar::{SiteEvent, reboot, until};
+use super::calendar::{SiteEvent, reboot};
 use super::machines::Trouble;
 use super::{Site, cuts, now};
 use crate::cluster::scheduler::{self, world_ms};
 use ha_core::base::hash::mix;
-use ha_core::base::version::CURRENT;
 use std::time::Duration;
 
 /// How long an administrator takes to repair a machine that does not restart by itself.
@@ -19,7 +18,6 @@ pub(super) async fn play(site: &Site, event: SiteEvent) {
     let between = |question: u64, low: u64, high: u64| {
         low + mix(mix(site.setup.seed) ^ question) % (high - low + 1)
     };
-    until(site, |facts| facts.active_version == CURRENT.max).await;
     let (absent, lasts) = (between(10, 1, 3) as usize, between(11, 90_000, 300_000));
     tokio::join!(reboot_cleanly(site, absent, lasts), async {
         world_ms(between(12, 1000, lasts)).await;

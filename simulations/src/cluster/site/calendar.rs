@@ -2,6 +2,7 @@
 
 use super::cuts::LONGEST_FREEZE;
 use super::machines::{MISTYPED_PORT, QUICKEST_RESTART, Trouble};
+use super::scenario::Kind;
 use super::{Site, coincidences, lasting_faults};
 use crate::cluster::operator::within_patience;
 use crate::cluster::planted::Planted;
@@ -113,7 +114,7 @@ pub(super) const FIRST_PAUSE: usize = SiteEvent::SwitchPause as usize;
 pub(super) const FIRST_HANG: usize = SiteEvent::UnseenHang as usize;
 /// The events from this index on last for more than a minute.
 pub(super) const FIRST_LASTING: usize = SiteEvent::LastingFault as usize;
-/// The events from this index on are coincidences, which only their recorded seeds play.
+/// The events from this index on are coincidences, which only their own scenarios play.
 pub(super) const FIRST_COINCIDENCE: usize = SiteEvent::RestartWithAgent as usize;
 
 pub(super) const PAIRS: Report = report!("two events");
@@ -138,7 +139,10 @@ impl SiteEvent {
 }
 
 /// What a sweep must cover.
-pub fn must_happen() -> Vec<&'static str> {
+pub fn must_happen(scenario: super::Scenario) -> Vec<&'static str> {
+    if !matches!(scenario.0, Kind::Mixed | Kind::Routine) {
+        return vec!["sessions"];
+    }
     vec![
         PAIRS.runs,
         "sessions",

@@ -1,27 +1,10 @@
-//! Pairs of faults whose timing a sweep meets too rarely. Each has seeds that play it on purpose.
+//! Pairs of faults whose timing a sweep meets too rarely. Each is a scenario of its own.
 
-use super::calendar::{SPANNING_TREE_DELAY, SiteEvent, on_all, reboot};
+use super::calendar::{SPANNING_TREE_DELAY, on_all, reboot};
 use super::machines::{QUICKEST_RESTART, Trouble};
 use super::{Site, TICK, now};
 use crate::cluster::scheduler::world_ms;
 use ha_core::control::controller::{Event, HandoverReason};
-
-/// The event of such a seed. It needs three nodes and a profile with a warm-up.
-pub(super) const fn of(seed: u64) -> Option<SiteEvent> {
-    match seed {
-        14_001_635 => Some(SiteEvent::RestartWithAgent),
-        32_000_245 => Some(SiteEvent::RebootBesideSurvivor),
-        32_000_250 => Some(SiteEvent::FailureDuringWarmUp),
-        33_000_000..33_000_100 => Some(SiteEvent::StopOfAll),
-        33_000_100..33_000_200 => Some(SiteEvent::HangOfAll),
-        33_000_200..33_000_300 => Some(SiteEvent::RestartWithoutAgent),
-        33_000_300..33_000_400 => Some(SiteEvent::UncheckedPort),
-        33_000_400..33_000_500 => Some(SiteEvent::StopBesideSurvivor),
-        34_000_000..34_000_100 => Some(SiteEvent::MoveToFullDisk),
-        34_000_100..34_000_200 => Some(SiteEvent::SurvivorWithFullDisk),
-        _ => None,
-    }
-}
 
 /// The application restarts just when a failed write restarts its agent.
 pub(super) async fn restart_with_agent(site: &Site, node: usize) {

@@ -15,6 +15,7 @@ use ha_core::control::controller::{Controller, RaftRole};
 use ha_core::control::revert_guard::Confirmation;
 use ha_core::model::Severity;
 use ha_core::routing::view::Routes;
+use ha_core::state::command::Command;
 use ha_core::state::events::typed::TypedEvent;
 use std::time::Duration;
 
@@ -160,7 +161,7 @@ fn show_to_judge(site: &Site, node: usize, change: &Change, found: &[Condition])
 async fn record(running: &Running, changes: Vec<Change>) {
     for change in changes {
         if let Change::Record(note) = change {
-            let mut command = agent::stamped(running, running.consensus.facts().record(note));
+            let mut command = agent::stamped(running, Command::Record(note));
             command.at = running.clock.wall();
             running.consensus.propose(command).await.ok();
         }

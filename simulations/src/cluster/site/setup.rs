@@ -4,6 +4,7 @@ use super::calendar::{
     EVENTS, FIRST_ABSENCE, FIRST_COINCIDENCE, FIRST_HANG, FIRST_LASTING, FIRST_NIGHT,
     FIRST_OF_SOFTWARE, FIRST_PAUSE, SiteEvent,
 };
+use super::scenario::Kind;
 use crate::cluster::Run;
 use ha_core::base::hash::mix;
 use ha_core::base::units::millis;
@@ -16,15 +17,6 @@ pub const SIZES: [(usize, bool); 5] = [(3, false), (2, false), (3, false), (2, f
 /// One in this many runs with three nodes has an absence, which takes long to simulate.
 const ABSENCE_EVERY: u64 = 16;
 
-/// Every fourth seed from here on plays a patch night. The lower seeds in seeds.txt keep their events.
-const NIGHTS_FROM: u64 = 100_000_000;
-/// These seeds play pauses or slow disks, and so does every eighth seed after them.
-const PAUSES: std::ops::Range<u64> = 199_000_000..200_000_000;
-/// These seeds play hangs, and so does every 16th seed after them.
-const HANGS: std::ops::Range<u64> = 299_000_000..300_000_000;
-/// These seeds play lasting faults, and so does every eighth seed after them. No lower seed has a mail
-/// channel, because its log entries would change the runs in seeds.txt.
-const LASTING: std::ops::Range<u64> = 399_000_000..400_000_000;
 /// The profiles with `avoid_hung` whose first backend spreads its devices over all servers.
 const BALANCING: [&str; 5] = [
     "paragon",
@@ -96,29 +88,24 @@ impl Setup {
         };
         let second_event =
             choose(seed, 2, &[None, Some(other)]).filter(|other| event.may_overlap(*other));
-        let coincidence = super::coincidences::of(seed).filter(|_| run.nodes == 3);
-        let scenario =
-            super::tamper::scenario(run.planted).or(coincidence.map(|event| ("paragon", event)));
-        let (profile, event, second_event) = match scenario {
-            Some((profile, event)) => (profile, event, None),
-            None if LASTING.contains(&seed) || (seed >= LASTING.end && seed % 8 == 3) => {
+        let planted = super::tamper::scenario(run.planted);
+        let profile = choose(seed, 4, &PROFILES);
+        let (profile, event, second_event) = match (planted, run.scenario.kind_of(seed)) {
+            (Some((profile, event)), _) => (profile, event, None),
+            // A coincidence needs a profile with a warm-up.
+            (None, Kind::Coincidence(event)) => ("paragon", event, None),
+            (None, Kind::LastingFaults) => {
                 let event = choose(seed, 7, lasting);
                 let second_event = second_event.filter(|other| event.may_overlap(*other));
-                (choose(seed, 4, &PROFILES), event, second_event)
+                (profile, event, second_event)
             }
-            None if HANGS.contains(&seed) || (seed >= HANGS.end && seed % 16 == 2) => {
-                (choose(seed, 4, &BALANCING), choose(seed, 7, hangs), None)
+            (None, Kind::Hangs) => (choose(seed, 4, &BALANCING), choose(seed, 7, hangs), None),
+            (None, Kind::Pauses) => (profile, choose(seed, 7, pauses), None),
+            (None, Kind::PatchNight) => (profile, choose(seed, 7, nights), None),
+            (None, _) if run.nodes == 3 && mix(seed).is_multiple_of(ABSENCE_EVERY) => {
+                (profile, choose(seed, 7, absences), None)
             }
-            None if PAUSES.contains(&seed) || (seed >= PAUSES.end && seed % 8 == 1) => {
-                (choose(seed, 4, &PROFILES), choose(seed, 7, pauses), None)
-            }
-            None if seed >= NIGHTS_FROM && seed.is_multiple_of(4) => {
-                (choose(seed, 4, &PROFILES), choose(seed, 7, nights), None)
-            }
-            None if run.nodes == 3 && mix(seed).is_multiple_of(ABSENCE_EVERY) => {
-                (choose(seed, 4, &PROFILES), choose(seed, 7, absences), None)
-            }
-            None => (choose(seed, 4, &PROFILES), event, second_event),
+            (None, Kind::Routine | Kind::Mixed) => (profile, event, second_event),
         };
         let (timing, policy) = (timing_of(seed), choose(seed, 5, &["stop", "serve"]));
         let mut text = profile_text(profile, run.nodes).replacen(
@@ -126,7 +113,8 @@ impl Setup {
             &format!("on_quorum_loss = {policy:?}\ntiming = {:?}", timing.word()),
             1,
         );
-        if seed >= LASTING.start || lasting.contains(&event) {
+        // The log entries of a channel would change the recorded runs of the other scenarios.
+        if run.scenario.0 == Kind::Mixed || lasting.contains(&event) {
             text += super::mailer::CHANNEL;
         }
         let text = super::tamper::profile(run.planted, text);

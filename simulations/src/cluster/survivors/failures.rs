@@ -8,7 +8,6 @@ use crate::cluster::planted::Planted;
 use crate::cluster::scheduler::{below, between, world_ms};
 use crate::cluster::segment::Port;
 use ha_core::base::units::millis;
-use ha_core::base::version::CURRENT;
 use ha_core::control::controller::{Event, HandoverReason};
 use ha_core::control::survivor::SegmentTiming;
 use std::time::Duration;
@@ -49,7 +48,7 @@ pub(super) async fn absence(site: &mut Site<'_>) -> Checked {
     site.pass(5000).await?;
 
     let timeout = Duration::from_millis(site.scaled(FAILOVER_TIMEOUT));
-    let timing = SegmentTiming::at_version(timeout, CURRENT.max);
+    let timing = SegmentTiming::of(timeout);
     let owner = site.owner().await?;
     let failed_at = now();
     site.set(owner, Some(any_of(&FAULTS[..3])));
@@ -64,10 +63,7 @@ pub(super) async fn absence(site: &mut Site<'_>) -> Checked {
     let outage = now() - failed_at;
     // This theme has no warden, so the owner's kernel answers until its lease ends.
     let bound = timing.silence.max(timeout) + timing.survivor_wait + timing.round * 2;
-    let is_mixed = pair
-        .iter()
-        .any(|node| site.setup.older_version_of(*node).is_some());
-    ensure(is_mixed || outage <= millis(bound), || {
+    ensure(outage <= millis(bound), || {
         format!("liveness: the return of node-{owner} prolonged the outage to {outage} ms")
     })
 }

@@ -1,4 +1,4 @@
-//! The planted bugs of survivors and the rules of older releases, which alter a controller's events.
+//! The planted bugs of survivors, which alter a controller's events.
 
 use super::Scenario;
 use crate::cluster::planted::Planted;
@@ -6,7 +6,6 @@ use crate::cluster::universe::Universe;
 use ha_core::control::controller::Event;
 use ha_core::control::survivor::BeaconKind::{OwnerHeard, Removed, Role};
 use ha_core::control::survivor::SegmentRole::{Candidate, Owner, Ready, Standby, Survivor};
-use std::sync::Arc;
 
 /// The scenario that exposes a bug.
 pub(super) fn scenario(planted: Planted) -> Option<Scenario> {
@@ -31,14 +30,6 @@ pub(super) fn scenario(planted: Planted) -> Option<Scenario> {
 pub fn on_event(universe: &Universe, me: usize, event: &mut Event) {
     let holds = || universe.with(|s| s.segment.owners().contains(&me));
     match event {
-        Event::Applied(facts) => {
-            if let Some(version) = universe
-                .survivors
-                .and_then(|setup| setup.older_version_of(me))
-            {
-                Arc::make_mut(facts).active_version = version;
-            }
-        }
         Event::SegmentAnswered { answer, .. } => match universe.planted {
             Planted::RenewsOnSilence => answer.is_live |= holds(),
             Planted::ForeignAnswerIgnored => answer.vip_answered = false,

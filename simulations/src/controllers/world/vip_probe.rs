@@ -5,7 +5,6 @@ mod routed;
 use super::{Planted, World};
 use ha_core::base::id::NodeId;
 use ha_core::base::time::Timestamp;
-use ha_core::base::version::RecordVersion;
 use ha_core::control::controller::{Controller, Event, NodeReport};
 use ha_core::control::vip_probe::{
     ClientPath, ProbeFault, ProbeOutcome, Schedule, VipObservation, VipVerdict,
@@ -46,7 +45,6 @@ impl Site {
         world.is_reliable = true;
         world.next_fault = u64::MAX;
         let facts = Arc::make_mut(&mut world.state.facts);
-        facts.active_version = RecordVersion(2);
         facts.config = Arc::new(ClusterConfig {
             virtual_ips: vec![VirtualIp {
                 name: "v".into(),
