@@ -104,6 +104,7 @@ fn release_0_5_0_opens_whole() {
 #[test]
 #[ignore = "needs tar and xz: use tests/run"]
 fn release_0_6_0_opens_whole() {
+    let _port = lock_owner_probe_port();
     opens_whole(Fixture::v0_6_0);
     audit_log_is_reproduced(&Fixture::v0_6_0());
     // The data of record version 5, from the backup, a snapshot and a Raft log.
@@ -129,6 +130,7 @@ fn release_0_6_0_opens_whole() {
 #[test]
 #[ignore = "needs tar and xz: use tests/run"]
 fn release_0_7_0_opens_whole() {
+    let _port = lock_owner_probe_port();
     opens_whole(Fixture::v0_7_0);
     audit_log_is_reproduced(&Fixture::v0_7_0());
     // The data of record version 6, from the backup, a snapshot and a Raft log.
@@ -141,6 +143,14 @@ fn release_0_7_0_opens_whole() {
         let restarting = facts.member_named("node-3").unwrap().id;
         assert!(facts.restarts[&restarting].is_shutting_down);
     }
+}
+
+/// The owner probe listens on all addresses, and has the same port in each fixture.
+fn lock_owner_probe_port() -> fs::File {
+    let path = concat!(env!("CARGO_TARGET_TMPDIR"), "/owner-probe.lock");
+    let file = fs::File::create(path).unwrap();
+    file.lock().unwrap();
+    file
 }
 
 /// Nodes of different releases must write the same audit lines, or their hash chains diverge.
@@ -216,6 +226,8 @@ fn cluster_resumes(fixture: &Fixture, order: [u8; 3], users: &[&str]) {
     let _majority = [order[0], order[1]].map(|node| fixture.start(node, &["run"]));
     let state = converged(fixture, &order[..2], &before);
     assert_eq!(state.facts.active_version, version_of_majority(fixture));
+    // These sessions have expired, so the first connection removes them.
+    assert_sticky_sessions(fixture, &state);
     wait_for_vip(fixture);
     let _last = fixture.start(order[2], &["run"]);
     let state = converged(fixture, &order, &before);
@@ -234,7 +246,6 @@ fn cluster_resumes(fixture: &Fixture, order: [u8; 3], users: &[&str]) {
         1,
         "the drain of node-2 was rejected"
     );
-    assert_sticky_sessions(fixture, &state);
     wait_for_vip(fixture);
 }
 

@@ -14,6 +14,7 @@ use ha_tests::cluster::{Cluster, Plan, Timing, agent_program, release_dir};
 use ha_tests::scenario::{SOON, Watched};
 use ha_tests::servers::receivers::Receivers;
 use ha_tests::system::System;
+use ha_tests::turn::Turn;
 use ha_tests::wait;
 use ha_tests::{assert_timing, require_root};
 use serde_json::Value;
@@ -173,6 +174,7 @@ fn three_nodes_upgrade_roll_back_and_upgrade_without_cutting_a_job() {
         return;
     };
     let plan = Plan {
+        turn: Turn::BesideOthers,
         release: Some(release),
         nodes: 4,
         clients: 2,
