@@ -131,7 +131,7 @@ impl Round {
             now,
         };
         generation.prepare(&mut facts);
-        self.state = new_cluster();
+        self.state = ClusterState::default();
         self.apply(match from_backup {
             true => Command::Restore { facts, member },
             false => Command::Recover { facts, was, member },

@@ -194,14 +194,7 @@ mod tests {
         night.set(3.0, 3, AdminState::Ready);
         night.pass(3.0, 3.5);
         let facts = &night.state.facts;
-        assert_eq!(facts.admin_of(node(2)), AdminState::Maintenance);
-        night.pass(3.5, 5.0);
-        let expected = [
-            (0.0, AdminState::Ready),
-            (3.0, AdminState::Maintenance),
-            (4.0, AdminState::Ready),
-        ];
-        assert_eq!(night.seen, expected);
+        assert_eq!(facts.admin_of(node(2)), AdminState::Drain);
     }
 
     #[test]

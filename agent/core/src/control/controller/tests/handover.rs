@@ -255,7 +255,9 @@ fn node_in_maintenance_falls_back_to_a_drained_node() {
 fn handover_event_names_reason_and_user() {
     let noted = |actions: &[Action]| {
         actions.iter().find_map(|a| match a {
-            Action::Propose(Command::Note { kind, text }) => Some(format!("{kind}: {text}")),
+            Action::Propose(Command::Record(event)) => {
+                Some(format!("{}: {}", event.kind(), event.display()))
+            }
             _ => None,
         })
     };

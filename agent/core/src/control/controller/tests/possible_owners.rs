@@ -72,8 +72,7 @@ fn a_leader_that_cannot_own_the_vip_hands_over_at_once() {
         let (_, seen) = lead(why, &[1, 2], &[1, 2, 3], 200);
         assert_eq!(dropped(&seen), Some(DropReason::Handover), "{why}");
         let note = format!("node-1 hands over to node-3: this node cannot own the VIP: {why}");
-        let is_note =
-            |a: &Action| matches!(a, Action::Propose(Command::Note { text, .. }) if *text == note);
+        let is_note = |a: &Action| matches!(a, Action::Propose(Command::Record(event)) if event.display() == note);
         assert!(seen.iter().any(is_note), "{seen:?}");
         assert!(held(&seen).is_none() || why != NEVER_OWNS_VIP);
     }

@@ -63,7 +63,7 @@ fn run(node: &mut Node, ms: u64, mut survivor: Option<Arc<NodeReport>>) -> Vec<A
             match action {
                 Action::QuerySegment { round, .. } => {
                     let answer = SegmentAnswer {
-                        is_live: true,
+                        is_live: !node.c.ownership.is_unplugged(),
                         vip_answered: survivor.is_some(),
                         has_member_mac: true,
                         paths: None,
@@ -114,13 +114,21 @@ fn serving_node_at(version: RecordVersion) -> Node {
 
 const UNSUPPORTED: RecordVersion = RecordVersion(CURRENT.min.0 - 1);
 
+fn announces_candidate(action: &Action) -> bool {
+    let candidate = BeaconKind::Role(SegmentRole::Candidate);
+    matches!(action, Action::SendBeacon { beacon, .. } if beacon.kind == candidate)
+}
+
 #[test]
 fn a_node_with_data_below_the_supported_versions_is_no_candidate_or_survivor() {
-    let is_beacon = |action: &Action| matches!(action, Action::SendBeacon { .. });
     for (version, survives) in [(UNSUPPORTED, false), (CURRENT.min, true)] {
         let mut node = serving_node_at(version);
         let actions = run(&mut node, 20_000, None);
-        assert_eq!(actions.iter().any(is_beacon), survives, "{version}");
+        assert_eq!(
+            actions.iter().any(announces_candidate),
+            survives,
+            "{version}"
+        );
         assert_eq!(held(&actions).is_some(), survives, "{version}");
     }
 }
