@@ -1,4 +1,6 @@
 //! Reads the binary formats: a single certificate, and the list in a PKCS #7 file.
+//!
+//! `x509-parser` reaches that list in a few lines, so a library for all of PKCS #7 would save none.
 
 use crate::error::FileError;
 use rustls::RootCertStore;

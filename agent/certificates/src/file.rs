@@ -75,11 +75,6 @@ fn certificates_in(block: Block) -> Result<Certificates, FileError> {
     der::certificates(&pem::decode(&block.body?).ok_or(FileError::DamagedCertificate)?)
 }
 
-/// Whether the file has a PEM block with the label `CERTIFICATE`.
-pub fn has_certificate_block(file: &[u8]) -> bool {
-    !pem::blocks(file, &[CERTIFICATE]).is_empty()
-}
-
 /// Returns all certificates as clean PEM.
 ///
 /// # Errors

@@ -15,5 +15,5 @@ mod tests;
 
 pub use error::FileError;
 pub use fault::{CertificateFault, Client};
-pub use file::{Bundle, chain, has_certificate_block, key};
+pub use file::{Bundle, chain, key};
 pub use pfx::{Identity, Pfx};

@@ -286,7 +286,17 @@ fn remedy_for(message: &str, line: &str) -> String {
             u32::from(c)
         );
     }
-    "a text, an address, a duration or a port range needs quotes; see docs/reference/configuration.md for the syntax of this file".to_owned()
+    let remedy = match message.split(", expected").next().unwrap_or(message) {
+        "carriage return must be followed by newline" => {
+            "save the file with Windows (CRLF) or Unix (LF) line ends"
+        }
+        // Without quotes, a port range begins like a date, and an address like a float.
+        "string values must be quoted" | "invalid date" | "invalid float" => {
+            "a text, an address, a duration or a port range needs quotes"
+        }
+        _ => "see docs/reference/configuration.md for the syntax of this file",
+    };
+    remedy.to_owned()
 }
 
 /// Translates the name of the Rust type that the parser expected in `line`.

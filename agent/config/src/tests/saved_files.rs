@@ -16,6 +16,7 @@ fn typing_mistakes_are_named_with_their_line() {
         (r#"socket = "C:\temp\""#, backslash),
         (r#"socket = "\\server\share""#, backslash),
         (r#"socket = "\\server\new""#, backslash),
+        ("address = 10.0.0.1", "needs quotes"),
         ("role = “server”", "“ (U+201C)"),
         ("role = \"server”", "” (U+201D)"),
         ("role =\u{a0}\"server\"", "U+00A0"),
@@ -111,7 +112,7 @@ fn line_ends_without_a_line_feed_are_named() {
         &found,
         "",
         "carriage return must be followed by newline",
-        "",
+        "CRLF",
     );
 }
 
