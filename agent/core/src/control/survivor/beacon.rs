@@ -100,7 +100,6 @@ impl VipBeacon {
         let node = |at: usize| NodeId::from_slice(bytes.get(at..at + 16)?);
         let number = |at: usize| Some(u64::from_be_bytes(*bytes.get(at..)?.first_chunk()?));
         let [kind, is_confirmed] = *bytes.first_chunk()?;
-        let [offers_leadership, expects_to_claim] = *bytes.get(58..)?.first_chunk()?;
         Some(VipBeacon {
             node: node(2)?,
             kind: match kind {
@@ -120,8 +119,10 @@ impl VipBeacon {
             log: number(42)?,
             is_confirmed: is_confirmed == 1,
             stamp: Instant(number(50)?),
-            offers_leadership: offers_leadership == 1,
-            expects_to_claim: expects_to_claim == 1,
+            // A survivor that missed a stopped cluster's upgrade may send neither byte. To ignore
+            // its beacon would give two owners.
+            offers_leadership: bytes.get(58) == Some(&1),
+            expects_to_claim: bytes.get(59) == Some(&1),
         })
     }
 }
@@ -159,7 +160,9 @@ mod tests {
                 [number, 2, 3, 4]
             );
             assert_eq!(VipBeacon::from_bytes(&bytes), Some(beacon));
-            assert!((0..bytes.len()).all(|end| VipBeacon::from_bytes(&bytes[..end]).is_none()));
+            let shortest = VipBeacon::from_bytes(&bytes[..58]).unwrap();
+            assert!(!shortest.offers_leadership && !shortest.expects_to_claim);
+            assert!((0..58).all(|end| VipBeacon::from_bytes(&bytes[..end]).is_none()));
         }
     }
 }
