@@ -119,13 +119,12 @@ impl ConfigService {
                 warnings: valid.warnings,
             });
         }
-        let config = valid.config;
-        // A new text creates a version, which a file that changes no setting must not do.
-        let text = match facts.history.back() {
-            Some(active) if valid.retiming.is_none() && *active.config == config => {
-                active.text.clone()
-            }
-            _ => text,
+        // The state machine creates a version unless it gets the stored configuration and text.
+        let is_unchanged = valid.retiming.is_none() && valid.config == **facts.written();
+        let stored = is_unchanged.then(|| self.cx.consensus.stored_config(facts.config_version));
+        let (config, text) = match stored.flatten() {
+            Some(stored) => (Arc::unwrap_or_clone(stored.config), stored.text),
+            None => (valid.config, text),
         };
         let expect = (r.expect_version > 0).then_some(r.expect_version);
         let command = match valid.retiming {

@@ -23,7 +23,7 @@ use crate::node_checks::ConfigChecker;
 use crate::{Api, Consensus};
 use ha_config::ClusterFile;
 use ha_core::base::id::NodeId;
-use ha_core::base::version::CURRENT;
+use ha_core::base::version::{CURRENT, RecordVersion};
 use ha_core::control::controller::ControllerSettings;
 use ha_core::model::check::CheckKind;
 use ha_core::model::{Member, Role, StoredTimers};
@@ -71,13 +71,18 @@ impl TestCluster {
     /// Creates a cluster of `servers` nodes from the text of a `cluster.toml`, and waits until
     /// node 1 owns the VIP and as many nodes vote as can.
     pub async fn start(servers: u8, text: &str) -> TestCluster {
+        TestCluster::start_at(CURRENT.max, servers, text).await
+    }
+
+    /// The cluster is founded at `version`. Its leader raises that after the hold-down.
+    pub async fn start_at(version: RecordVersion, servers: u8, text: &str) -> TestCluster {
         let mut cluster = TestCluster {
             file: ha_config::parse_cluster("cluster.toml", text).unwrap(),
             network: Network::install(),
             machines: BTreeMap::new(),
             agents: BTreeMap::new(),
         };
-        cluster.create(text).await;
+        cluster.create(version, text).await;
         for number in 2..=servers {
             let token = cluster.token(1, Role::Server).await;
             cluster.join(number, Role::Server, &token).await.unwrap();
@@ -94,7 +99,7 @@ impl TestCluster {
     }
 
     /// What `ha-agent init` does, followed by a start.
-    async fn create(&mut self, text: &str) {
+    async fn create(&mut self, version: RecordVersion, text: &str) {
         let machine = Machine::new(member(1, Role::Server));
         let cluster_id = NodeId::from_random(CLUSTER_ID);
         let authority = keys::create_authority(&machine, cluster_id, &self.file.config);
@@ -106,7 +111,7 @@ impl TestCluster {
             Command::Found {
                 cluster_id,
                 timing: settings.stored.timers.timing,
-                version: CURRENT.max,
+                version,
             },
             Command::Trust(authority),
             Command::AddMember(machine.member.clone()),

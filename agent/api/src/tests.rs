@@ -9,6 +9,7 @@ mod devices;
 mod drill_reports;
 mod last_server;
 mod notify_attempts;
+mod old_defaults;
 mod outage_history;
 mod problems;
 mod rebalance;

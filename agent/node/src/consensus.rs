@@ -46,6 +46,7 @@ use ha_core::base::version::{RecordVersion, VersionRange};
 use ha_core::control::controller::{NodeReport, RaftRole, RaftStatus};
 use ha_core::control::lease::{Lease, VoterGrant};
 use ha_core::model::{Role, StoredTimers, Timers};
+use ha_core::state::ConfigVersion;
 use ha_core::state::command::{Command, CommandResult, StampedCommand};
 use ha_format::lease::LeaseAnswer;
 use ha_format::{ENTRY_MAX, RecordError};
@@ -404,6 +405,12 @@ impl<R: Runtime> Consensus<R> {
     /// freeing them, which is slow.
     pub fn facts(&self) -> Arc<ha_core::state::Facts> {
         self.machine.facts()
+    }
+
+    /// A configuration as the log has it, without the conversion of [`crate::old_defaults`].
+    pub fn stored_config(&self, version: u64) -> Option<ConfigVersion> {
+        let history = self.machine.with_local(|_, facts| facts.history.clone());
+        history.iter().find(|kept| kept.version == version).cloned()
     }
 
     /// The fatal Raft error, if any. The node must then stop.

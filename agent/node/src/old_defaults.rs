@@ -30,7 +30,7 @@ pub fn apply(state: &mut ClusterState, stamped: &StampedCommand) -> CommandResul
     let had_old_defaults = state.facts.active_version < CONVERTED_FROM;
     let result = state.apply(stamped);
     if had_old_defaults && state.facts.active_version >= CONVERTED_FROM {
-        convert(Arc::make_mut(&mut state.facts));
+        Cache::default().convert(Arc::make_mut(&mut state.facts));
     }
     result
 }
@@ -47,18 +47,6 @@ pub fn at_version(version: &ConfigVersion, active: RecordVersion) -> Arc<Cluster
         }
     }
     config
-}
-
-/// Converts the active configuration and its history. A second conversion changes nothing.
-fn convert(facts: &mut Facts) {
-    if let Some(active) = facts.history.back() {
-        convert_config(&mut facts.config, &active.text);
-    }
-    if facts.history.iter().any(|old| may_be_old(&old.config)) {
-        for old in Arc::make_mut(&mut facts.history) {
-            convert_config(&mut old.config, &old.text);
-        }
-    }
 }
 
 /// Most configurations have none of the old values, and their text is never parsed.
@@ -114,7 +102,7 @@ impl File {
     }
 }
 
-/// Remembers the last conversion, so that each configuration is parsed once and keeps its address.
+/// Remembers the last conversion, so that later log entries do not wait for the TOML parser again.
 #[derive(Default)]
 pub(crate) struct Cache {
     stored: Arc<Facts>,
@@ -129,17 +117,30 @@ impl Cache {
         }
         if !Arc::ptr_eq(&self.stored, &facts) {
             let mut next = Facts::clone(&facts);
-            if Arc::ptr_eq(&self.stored.config, &facts.config)
-                && Arc::ptr_eq(&self.stored.history, &facts.history)
-            {
-                next.config = self.converted.config.clone();
-                next.history = self.converted.history.clone();
-            } else {
-                convert(&mut next);
-            }
+            self.convert(&mut next);
             self.stored = facts;
             self.converted = Arc::new(next);
         }
         self.converted.clone()
+    }
+
+    /// Converts the active configuration and its history. A second conversion changes nothing.
+    fn convert(&self, facts: &mut Facts) {
+        if Arc::ptr_eq(&self.stored.config, &facts.config) {
+            facts.config = self.converted.config.clone();
+        } else if let Some(active) = facts.history.back() {
+            convert_config(&mut facts.config, &active.text);
+        }
+        if Arc::ptr_eq(&self.stored.history, &facts.history) {
+            facts.history = self.converted.history.clone();
+        } else if facts.history.iter().any(|old| may_be_old(&old.config)) {
+            for old in Arc::make_mut(&mut facts.history) {
+                let mut known = self.stored.history.iter();
+                match known.position(|known| Arc::ptr_eq(&known.config, &old.config)) {
+                    Some(place) => old.config = self.converted.history[place].config.clone(),
+                    None => convert_config(&mut old.config, &old.text),
+                }
+            }
+        }
     }
 }

@@ -11,7 +11,8 @@
 //!
 //! A node that starts with data below its oldest version is *outdated* until a leader has raised
 //! the version. That entry would halt any older agent, so the node exchanges messages only with
-//! peers that support its newest version. Older agents then neither vote for it nor hear from it.
+//! peers that support its newest version, and in that version. Older agents then neither vote for
+//! it nor hear from it.
 
 use crate::log_store::LogStore;
 use ha_core::base::id::NodeId;
