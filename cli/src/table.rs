@@ -1,7 +1,7 @@
 //! Aligned text tables, with two spaces between columns and no trailing whitespace.
 //!
 //! A table that is too wide loses no text. Its last column is folded, or the columns that do not
-//! fit follow below each row as `NAME: value`.
+//! fit follow below each row as `NAME: value`. Table libraries lack that layout.
 
 use ha_core::base::text::printable;
 use unicode_width::UnicodeWidthStr as _;

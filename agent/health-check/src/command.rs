@@ -231,7 +231,6 @@ async fn output(child: &mut Child) -> (Vec<u8>, String, std::io::Result<std::pro
             futures_util::future::Either::Right(((), waiting)) => waiting.await,
         }
     };
-    // The two streams may have different encodings.
     let mut text = platform::decode(&out);
     if !text.is_empty() && !text.ends_with('\n') {
         text.push('\n');

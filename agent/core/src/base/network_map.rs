@@ -1,4 +1,6 @@
 //! Longest-prefix lookup, and access lists built on it.
+//!
+//! `ipnet` has no map, and an adapter around a trie for each address family would be as long.
 
 use crate::base::network::{Network, bits};
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,4 +1,6 @@
 //! Parses and formats durations, sizes and dates.
+//!
+//! The units are HAProxy's, and each mistake has its own message, so no library's grammar fits.
 
 use super::time::{civil, format_duration};
 use std::time::Duration;

@@ -1,4 +1,6 @@
 //! Formats statistics and process information as CSV, typed output and JSON.
+//!
+//! Clients split HAProxy's CSV at each comma, so these rows need no CSV writer, which would quote.
 
 use super::columns::COLUMNS;
 use super::info::{FIELDS, Process};

@@ -31,7 +31,7 @@ impl SeenTracker {
     /// Returns the bindings to write for all of the kernel's records, which were requested at
     /// `polled_at`. A binding that is not committed is returned again by the next call.
     ///
-    /// A sticky session that was deleted (`ha-cli unbind`, a full table) returns only if its record
+    /// A sticky session that was deleted (`clear-sticky`, a full table) returns only if its record
     /// lasts for more than [`SEEN_FOR`], which proves that the client has connected again.
     pub fn decide(
         &mut self,

@@ -4,6 +4,7 @@
 use crate::form::Form;
 use crate::view::fields::{FieldError, LIST_SEPARATOR, TICKED};
 use ha_config_edit::{BLANK_PROFILE, ChannelKind, EditForm, Field, GroupSids, Input, Job, Setting};
+use std::collections::BTreeMap;
 use tonic::Status;
 
 /// The job of `/edit/OBJECT?QUERY`.
@@ -46,17 +47,18 @@ pub fn job(object: &str, query: &Form) -> Result<Job, Status> {
 pub fn with_ticked(submitted: &Form) -> Form {
     let mut state = submitted.clone();
     state.retain(|name| ticked_element(name).is_none());
-    let ticked = Vec::from_iter(
-        submitted
-            .iter()
-            .filter_map(|(name, _)| ticked_element(name)),
-    );
-    for (list, element) in ticked.into_iter().rev() {
-        let longer = match state.get(list) {
-            "" => element.to_owned(),
-            rest => [element, rest].join(LIST_SEPARATOR),
-        };
-        state.set(list, longer);
+    let mut lists: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for (name, _) in submitted.iter() {
+        if let Some((list, element)) = ticked_element(name) {
+            lists.entry(list).or_default().push(element);
+        }
+    }
+    for (list, mut elements) in lists {
+        let typed = submitted.get(list);
+        if !typed.is_empty() {
+            elements.push(typed);
+        }
+        state.set(list, elements.join(LIST_SEPARATOR));
     }
     state
 }
