@@ -267,7 +267,11 @@ async fn only_a_health_transition_has_a_headline_for_the_search() {
         ..Default::default()
     };
     cluster.admin(1).set_state(drain).await.unwrap();
-    for (grep, finds_drain) in [("app/b", true), ("Phoenix on node-2", false)] {
+    for (grep, finds_drain) in [
+        ("app/b", true),
+        ("is set to drain", true),
+        ("Phoenix on node-2", false),
+    ] {
         let search = pb::EventsRequest {
             grep: grep.into(),
             ..Default::default()
