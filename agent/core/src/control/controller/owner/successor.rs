@@ -119,7 +119,7 @@ pub fn may_take_over(cx: &Context<'_>, node: NodeId) -> Result<(), TakeoverRefus
             reason: report.why_not.clone(),
         }),
         Some(_) if vote_transfer_may_stall(cx, node) => Err(TakeoverRefusal::UnstableLink { name }),
-        Some(_) if !cx.find_unreachable().contains(&node) => Ok(()),
+        Some(_) if is_answering(cx, node) && !cx.find_unreachable().contains(&node) => Ok(()),
         _ => Err(TakeoverRefusal::Unreachable { name }),
     }
 }

@@ -1,5 +1,6 @@
 //! Tests of the order and the target of a handover.
 use super::*;
+use crate::control::controller::owner::successor;
 use crate::state::command::DrainEnd;
 use crate::testing::change_admin;
 
@@ -272,6 +273,21 @@ fn handover_event_names_reason_and_user() {
         noted(&node.set(1, AdminState::Maintenance)).as_deref(),
         Some("holder: node-1 hands over to node-2: alice set node-1 to maint")
     );
+}
+
+/// Its agent has probably stopped, or has restarted and cannot be elected yet.
+#[test]
+fn a_requested_target_must_not_have_missed_a_lease() {
+    let mut node = Node::holding();
+    node.renew(&[1, 2, 3]);
+    assert_eq!(node.c.may_take_over(n(3)), Ok(()));
+    node.renew(&[1, 2]);
+    node.renew(&[1, 2]);
+    let name = "node-3".to_owned();
+    let refusal = successor::TakeoverRefusal::Unreachable { name };
+    assert_eq!(node.c.may_take_over(n(3)), Err(refusal));
+    node.renew(&[1, 2, 3]);
+    assert_eq!(node.c.may_take_over(n(3)), Ok(()));
 }
 
 #[test]
