@@ -6,7 +6,7 @@
 //!
 //! active version | the replicated state | what readers get
 //! ---|---|---
-//! below 7 | as the older release stored it, so that all nodes agree | a converted copy, from [`Cache`]
+//! below 7 | as the older release stored it, so that all nodes agree | a converted copy, from `Cache`
 //! 7 or later | converted by the log entry that raised the version | that state
 //!
 //! The conversion is part of the record format, so its results must not change.

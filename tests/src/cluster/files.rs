@@ -275,7 +275,7 @@ impl Config {
             settings: String::new(),
         };
         let settings = "balance = \"roundrobin\"\n\
-             persistence = { by = \"client-ip\", expire = \"30m\", group = \"mfp\" }\n\
+             persistence = { by = \"client-ip\", expire = \"30m\", table = \"mfp\" }\n\
              check = { tcp = 5022, inter = \"1s\", fall = 3, rise = 2 }\n";
         Config {
             timing: Timing::default(),

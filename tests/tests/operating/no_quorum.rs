@@ -104,13 +104,14 @@ fn both_survivors_name_the_only_voter_although_one_has_an_old_membership() {
 
 fn says_so(cluster: &Cluster, node: u8, what: &str) {
     let ask = |words: &[&str]| cluster.cli_at(node, words, SOON);
+    // Until the loss is certain, a change waits for a new leader.
     wait::until("it to notice", SOON, || {
         let output = ask(&["status"]);
-        let lasts = ask(&["drain", "node-1"]);
-        match (output.code, lasts.code) {
-            (Some(CUT_OFF), Some(CUT_OFF)) if output.text().contains(what) => Ok(()),
-            _ => Err(format!("{}{}", output.text(), lasts.stderr)),
-        }
+        let text = output.text();
+        let is_certain = output.code == Some(CUT_OFF) && text.contains(WORDS);
+        (is_certain && text.contains(what))
+            .then_some(())
+            .ok_or(text)
     });
     let output = ask(&["status"]);
     let status: serde_json::Value = serde_json::from_str(&output.text()).expect("JSON");

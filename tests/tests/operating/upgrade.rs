@@ -49,12 +49,20 @@ impl Upgrade {
         let step = format!("node-{node} runs {program}");
         println!("{step}");
         wait_for_fault_tolerance(&self.run.cluster);
+        let replaced = release_of(&self.run.cluster, node);
         self.run.phase(&step);
         self.run.cluster.stop_agent(node);
         // The node has to catch up on this write after its restart.
         self.run.served_again();
         self.write();
         self.run.cluster.start_agent_of(node, program);
+        // The procedure waits for both. Until the leader has heard the new agent, its fault
+        // tolerance still counts the old one.
+        wait::until("the status to show the other release", BOUND, || {
+            let shown = release_of(&self.run.cluster, node);
+            (shown != replaced).then_some(()).ok_or(shown)
+        });
+        wait_for_fault_tolerance(&self.run.cluster);
         self.run.cluster.wait_for_all_serving();
         self.run.phase(&format!("{step} and leads"));
         self.run.cluster.make_owner(node, BOUND);
@@ -92,6 +100,14 @@ fn start_release(release: PathBuf) -> Cluster {
 
 fn status(cluster: &Cluster) -> Value {
     cluster.cli_json(&["status"]).expect("the status")
+}
+
+/// The release that the status shows for a node.
+fn release_of(cluster: &Cluster, node: u8) -> String {
+    let status = status(cluster);
+    let mut nodes = status["nodes"].as_array().into_iter().flatten();
+    let found = nodes.find(|shown| shown["name"] == format!("node-{node}"));
+    found.expect("the node")["version"].to_string()
 }
 
 /// Makes an acknowledged write, and returns its ID.

@@ -275,7 +275,7 @@ pub enum Command {
         /// One line.
         text: String,
     },
-    /// Records a typed event. Build it with [`Facts::record`].
+    /// Records a typed event.
     Record(TypedEvent),
     /// Every member has completed this phase of leaving `on_quorum_loss = "serve"`.
     EndSurvivorPhase {

@@ -442,7 +442,7 @@ fn cluster_file(wanted: &Wanted, servers: u32) -> String {
         let ports = Vec::from_iter(listeners.map(|n| u32::from(FIRST_LISTENER) + n));
         text += &service(&format!("b{backend}"), &ports);
         if backend == 0 {
-            text += "persistence = { by = \"client-ip\", expire = \"24h\", group = \"mfp\" }\n";
+            text += "persistence = { by = \"client-ip\", expire = \"24h\", table = \"mfp\" }\n";
         }
         let _ = writeln!(
             text,
