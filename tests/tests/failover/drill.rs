@@ -20,8 +20,11 @@ fn acquisitions(cluster: &Cluster) -> usize {
     events.matches(text).count()
 }
 
+/// Asks the VIP owner, because a node that has just been suspended still lacks quorum.
 fn is_locked(cluster: &Cluster) -> bool {
-    let status = cluster.cli(&["status"]).expect("status");
+    let owner = cluster.wait_for_agreed_owner(SOON);
+    let status = cluster.cli_at(owner, &["status"], SOON).ok();
+    let status = status.expect("status");
     status.contains("maintenance-lock")
 }
 

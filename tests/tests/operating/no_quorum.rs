@@ -104,7 +104,6 @@ fn both_survivors_name_the_only_voter_although_one_has_an_old_membership() {
 
 fn says_so(cluster: &Cluster, node: u8, what: &str) {
     let ask = |words: &[&str]| cluster.cli_at(node, words, SOON);
-    // Until the loss is certain, a change waits for a new leader.
     wait::until("it to notice", SOON, || {
         let output = ask(&["status"]);
         let text = output.text();
@@ -112,6 +111,12 @@ fn says_so(cluster: &Cluster, node: u8, what: &str) {
         (is_certain && text.contains(what))
             .then_some(())
             .ok_or(text)
+    });
+    // For ten failover timeouts, a change waits for a new leader instead.
+    wait::until("the loss to refuse a change", 3 * SOON, || {
+        let output = ask(&["drain", "node-1"]);
+        let is_cut_off = output.code == Some(CUT_OFF);
+        is_cut_off.then_some(()).ok_or(output.stderr)
     });
     let output = ask(&["status"]);
     let status: serde_json::Value = serde_json::from_str(&output.text()).expect("JSON");

@@ -102,9 +102,10 @@ fn status(cluster: &Cluster) -> Value {
     cluster.cli_json(&["status"]).expect("the status")
 }
 
-/// The release that the status shows for a node.
+/// The release that the status shows for a node, whose own agent may not answer yet.
 fn release_of(cluster: &Cluster, node: u8) -> String {
-    let status = status(cluster);
+    let output = cluster.cli_at(cluster.other_than(node), &["status"], SOON);
+    let status: Value = serde_json::from_str(&output.text()).expect("JSON");
     let mut nodes = status["nodes"].as_array().into_iter().flatten();
     let found = nodes.find(|shown| shown["name"] == format!("node-{node}"));
     found.expect("the node")["version"].to_string()
