@@ -283,8 +283,17 @@ async fn lose_quorum_with_a_fast_clock(fast: u8) {
     after(20).await;
     cluster.heal();
     let served = served_by_other_than(&cluster, 0).await;
-    after(10).await;
-    expect(&cluster, &[1, 2, 3], &[("quorum-lost", lost, served)]).await;
+    let mut expected = vec![("quorum-lost", lost, served)];
+    // Election timers are random, so a late candidate may depose the first owner.
+    while after(0).await < served + 10_000 {
+        if cluster.owners().is_empty() {
+            let deposed = after(0).await;
+            let replaced = served_by_other_than(&cluster, 0).await;
+            expected.push(("failover", deposed, replaced));
+        }
+        sleep(Duration::from_millis(20)).await;
+    }
+    expect(&cluster, &[1, 2, 3], &expected).await;
 }
 
 #[tokio::test(start_paused = true)]
