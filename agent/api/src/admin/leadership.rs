@@ -25,9 +25,9 @@ pub(crate) async fn hand_over(
     by: &str,
     leaving: LeavesCluster,
 ) -> Result<NodeId, RequestError> {
-    let target = cx.driver.ask(move |c| {
-        c.successor(Urgency::Forced)
-            .filter(|n| leaving == LeavesCluster::Yes || c.may_take_over(*n).is_ok())
+    let target = cx.driver.ask(move |c| match leaving {
+        LeavesCluster::Yes => c.successor(Urgency::Forced),
+        LeavesCluster::No => c.successor_for_user(),
     });
     let target = target.await.flatten();
     let to = target.ok_or_else(|| RequestError::failed_precondition("no other node can take over: it must be a reachable voter in the ready state with a working proxy (see `ha-cli status`)"))?;

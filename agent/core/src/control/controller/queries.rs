@@ -341,6 +341,11 @@ impl Controller {
         successor::choose(&context_of!(self), urgency)
     }
 
+    /// The node that gets the VIP when a user asks for a move and names no target.
+    pub fn successor_for_user(&self) -> Option<NodeId> {
+        successor::choose_for_user(&context_of!(self))
+    }
+
     /// Whether `node` has answered this leader's latest leases.
     pub fn is_answering(&self, node: NodeId) -> bool {
         successor::is_answering(&context_of!(self), node)

@@ -48,6 +48,12 @@ pub fn choose(cx: &Context<'_>, urgency: Urgency) -> Option<NodeId> {
     best.suits(cx, urgency).then_some(best.node)
 }
 
+/// The best node that a user could also have named, for a requested move without a target.
+pub fn choose_for_user(cx: &Context<'_>) -> Option<NodeId> {
+    let permitted = candidates(cx).filter(|candidate| may_take_over(cx, candidate.node).is_ok());
+    permitted.min().map(|best| best.node)
+}
+
 /// Whether a move with this urgency may go to `node`, although another node may be better.
 pub fn accepts(cx: &Context<'_>, node: NodeId, urgency: Urgency) -> bool {
     is_electable(cx, node) && Candidate::of(cx, node).suits(cx, urgency)
@@ -87,8 +93,8 @@ pub fn may_lack_beacon(cx: &Context<'_>, now: Instant, to: NodeId) -> bool {
     cx.survival.is_possible() && (has_just_returned || cx.survival.is_newly_elected(now))
 }
 
-/// Whether `to` has missed no `Lease`. A handover to a node that has just died stops the VIP until
-/// it times out, so a move that can wait does.
+/// Whether no answer of `to` to a `Lease` is overdue. A handover to a node that has just died stops
+/// the VIP until it times out, so a move that can wait does.
 pub fn is_answering(cx: &Context<'_>, to: NodeId) -> bool {
     let overdue_before = cx
         .newest_lease()

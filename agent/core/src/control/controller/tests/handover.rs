@@ -277,7 +277,7 @@ fn handover_event_names_reason_and_user() {
 
 /// Its agent has probably stopped, or has restarted and cannot be elected yet.
 #[test]
-fn a_requested_target_must_not_have_missed_a_lease() {
+fn a_requested_target_must_still_answer_the_leases() {
     let mut node = Node::holding();
     node.renew(&[1, 2, 3]);
     assert_eq!(node.c.may_take_over(n(3)), Ok(()));
@@ -288,6 +288,18 @@ fn a_requested_target_must_not_have_missed_a_lease() {
     assert_eq!(node.c.may_take_over(n(3)), Err(refusal));
     node.renew(&[1, 2, 3]);
     assert_eq!(node.c.may_take_over(n(3)), Ok(()));
+}
+
+#[test]
+fn a_requested_move_without_a_target_passes_over_a_silent_node() {
+    let mut node = Node::holding();
+    node.renew(&[1, 2, 3]);
+    assert_eq!(node.c.successor_for_user(), Some(n(2)));
+    node.renew(&[1, 3]);
+    node.renew(&[1, 3]);
+    // Node 2 is not yet unreachable, so it still ranks first.
+    assert_eq!(node.c.successor(Urgency::Forced), Some(n(2)));
+    assert_eq!(node.c.successor_for_user(), Some(n(3)));
 }
 
 #[test]
