@@ -271,6 +271,9 @@ pub enum AgentCommand {
         /// The output directory. It is created if necessary.
         directory: PathBuf,
     },
+    /// Stop the service, and wait for that for as long as its jobs may run. Started by the MSI.
+    #[command(hide = true)]
+    StopService,
     /// Try to write the files listed on standard input. Started by `preflight` as the service's user.
     #[command(hide = true)]
     TryWrite,

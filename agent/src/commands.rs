@@ -84,6 +84,7 @@ pub async fn run(command: AgentCommand, output: Output) -> Result<(), BoxError> 
             generate::completions(shell, output_file)?
         }
         AgentCommand::Manual { directory } => generate::manual(&directory)?,
+        AgentCommand::StopService => ha_os::service::stop()?,
         AgentCommand::TryWrite => preflight::answer_try_write()?,
         AgentCommand::Warden { mark } => {
             ha_node_host::platform::run_warden(mark, std::io::stdin())?

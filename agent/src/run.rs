@@ -8,6 +8,7 @@
 mod actions;
 mod config_check;
 mod cross_checks;
+mod cut_jobs;
 pub mod data_plane;
 mod dead_hosts;
 mod direct;
@@ -166,6 +167,7 @@ async fn run_node(
     services.spawn("check-members", checking);
     tracing::info!(node = %config.name, id = %me, listen = %config.listen, fence = %services.vips.fence(), timing = identity.timing().word(), ?failover_timeout, "ha-agent is running");
 
+    cut_jobs::restore(&node, &config.data_dir);
     let running = Running {
         services: &services,
         node: &node,

@@ -28,7 +28,7 @@ use ha_core::state::{
     placement,
 };
 use ha_node::shutdown::Preparation;
-use ha_os::service::SHUTDOWN_WAIT;
+use ha_os::service::JOBS_WAIT;
 use ha_proto::control as pb;
 use ha_proto::control::adjust_request::What;
 use std::time::Duration;
@@ -162,9 +162,7 @@ pub(crate) async fn prepare_shutdown(
         Preparation::Cancelled
     } else {
         tracing::info!(by = r.by, "a shutdown was announced");
-        cx.consensus
-            .prepare_shutdown(&cx.driver, SHUTDOWN_WAIT)
-            .await
+        cx.consensus.prepare_shutdown(&cx.driver, JOBS_WAIT).await
     };
     Ok(pb::PrepareShutdownReply {
         node: cx.member.name.clone(),

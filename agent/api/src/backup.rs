@@ -62,6 +62,8 @@ pub(crate) async fn encrypt(passphrase: String, content: Vec<u8>) -> Result<Vec<
 fn backup_content(cx: &Context) -> Result<(Vec<u8>, String), RequestError> {
     let mut facts = Facts::clone(&cx.consensus.facts());
     Arc::make_mut(&mut facts.trust).clear_sessions();
+    // Like the connection history, these addresses stay out of a backup.
+    Arc::make_mut(&mut facts.cut_jobs).forget_clients(|_| true);
     let backup = Backup {
         made: cx.env.clock.wall(),
         version: cx.member.version.clone(),

@@ -326,10 +326,14 @@ impl Failovers {
         r: pb::FailoversRequest,
     ) -> Result<pb::FailoversReply, RequestError> {
         let may_be_old = self.cx.quorum_loss().await.map(Into::into);
-        let reports = lock(&self.takeovers).added_to(&self.cx.consensus.facts().failovers);
+        let facts = self.cx.consensus.facts();
+        let reports = lock(&self.takeovers).added_to(&facts.failovers);
+        let cut = facts.cut_jobs.by_report(&reports);
         let wanted = |s: &&Arc<FailoverReport>| r.number == 0 || s.number == r.number;
         let found = reports.kept.iter().rev().filter(wanted);
-        let failovers: Vec<_> = found.map(|report| failover(report)).collect();
+        let failovers: Vec<_> = found
+            .map(|report| with_cut_jobs(failover(report), &cut))
+            .collect();
         if failovers.is_empty() && r.number > 0 {
             return Err(RequestError::not_found(format!(
                 "failover {} not found: `ha-cli failovers` lists the retained reports",
@@ -341,6 +345,15 @@ impl Failovers {
             may_be_old,
         })
     }
+}
+
+/// A former owner can cut jobs long after the report has counted the sessions.
+fn with_cut_jobs(mut failover: pb::Failover, cut: &BTreeMap<u64, u32>) -> pb::Failover {
+    if let Some(&jobs) = cut.get(&failover.number) {
+        failover.jobs_cut = jobs;
+        failover.sessions_lost = failover.sessions_lost.max(Some(jobs));
+    }
+    failover
 }
 
 fn failover(report: &FailoverReport) -> pb::Failover {

@@ -206,6 +206,18 @@ impl JournalService {
             .inspect_err(|_| self.recent_queries.forget(&query))
     }
 
+    /// Searches the replicated record of the cut jobs.
+    pub(crate) fn cut_jobs(
+        &self,
+        r: &pb::JournalRequest,
+    ) -> Result<pb::JournalReply, RequestError> {
+        let (facts, now) = (self.cx.consensus.facts(), self.cx.env.clock.wall());
+        Ok(pb::JournalReply {
+            cut_jobs: crate::cut_jobs::search(&facts, &search_filter(r)?, now),
+            ..pb::JournalReply::default()
+        })
+    }
+
     /// Searches this node's history, newest first.
     pub(crate) async fn journal_of_node(
         &self,
@@ -228,7 +240,7 @@ impl JournalService {
         Ok(pb::JournalReply {
             sessions: sessions.collect(),
             next: more.to_owned(),
-            silent: Vec::new(),
+            ..pb::JournalReply::default()
         })
     }
 
@@ -369,7 +381,7 @@ pub(crate) fn merge_pages(
     pb::JournalReply {
         sessions,
         next: if more { cursor.text() } else { String::new() },
-        silent: Vec::new(),
+        ..pb::JournalReply::default()
     }
 }
 

@@ -16,6 +16,7 @@ mod config;
 pub mod context;
 mod counters;
 pub mod cross_checks;
+mod cut_jobs;
 pub mod data_plane;
 mod direct;
 mod dns;

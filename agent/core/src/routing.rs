@@ -26,3 +26,4 @@ pub mod trials;
 pub mod usability;
 pub mod view;
 pub mod waiters;
+pub mod waiting;

@@ -14,6 +14,7 @@ mod active_server;
 mod admin;
 pub mod command;
 mod configure;
+pub mod cut_jobs;
 pub mod direct;
 pub mod drill_reports;
 mod erasures;
@@ -44,6 +45,7 @@ mod survivors;
 pub mod timing;
 pub mod trust;
 pub mod web_ui;
+pub mod working_ports;
 
 pub use admin::{AdminSequence, Shortage};
 pub use erasures::{ERASURES_MAX, Erasure, Erasures};
@@ -66,6 +68,7 @@ use crate::base::time::Timestamp;
 use crate::base::version::RecordVersion;
 use crate::model::{ClusterConfig, Member, Timing};
 use command::{Command, CommandResult, Outcome, Rejection, StampedCommand};
+use cut_jobs::CutJobs;
 use direct::DirectTable;
 use drill_reports::DrillReport;
 use events::{EventKind, EventLog, EventRecord};
@@ -84,6 +87,7 @@ use std::sync::Arc;
 use stick::StickIndex;
 use timing::TimingChange;
 use trust::TrustState;
+use working_ports::BackendPorts;
 
 /// Configuration versions retained for rollback, including the current one.
 pub const HISTORY_MAX: usize = 11;
@@ -184,6 +188,11 @@ pub struct Facts {
     pub rebalancings: Arc<BTreeMap<String, Rebalancing>>,
     #[serde(skip)]
     pub restarts: BTreeMap<NodeId, Restart>,
+    /// The forwarded ports that have ever worked.
+    #[serde(skip)]
+    pub working_ports: Arc<BackendPorts>,
+    #[serde(skip)]
+    pub cut_jobs: Arc<CutJobs>,
     #[serde(skip)]
     pub server_index: ServerIndex,
 }
@@ -357,6 +366,14 @@ impl ClusterState {
                 next.record_availability(report, at);
                 Ok(Outcome::Done)
             }
+            Command::RecordWorkingPorts(ports) => {
+                next.record_working_ports(ports);
+                Ok(Outcome::Done)
+            }
+            Command::RecordCutJobs(jobs) => {
+                next.record_cut_jobs(jobs, at);
+                Ok(Outcome::Done)
+            }
             Command::ReportTakeover(takeover) => {
                 Arc::make_mut(&mut next.failovers).add_takeover(takeover);
                 Ok(Outcome::Done)
@@ -370,6 +387,9 @@ impl ClusterState {
             }
         }?;
         next.choose_active_servers(&self.facts.config, at);
+        if next.config_version != self.facts.config_version {
+            next.record_working_ports(&BackendPorts::new());
+        }
         let servers_changed = !Arc::ptr_eq(&next.server_ids, &self.facts.server_ids);
         self.facts = Arc::new(next);
         if let Command::Relocate { node, address, .. } = command {

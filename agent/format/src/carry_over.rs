@@ -29,7 +29,7 @@ structs! {
     }
     ListReply { is_owner: bool, orders: BTreeMap<ClientConnection, SessionOrder>, dead: BTreeSet<ServerId> }
     JobQuery { min_age: Duration }
-    JobCount { jobs: u64 }
+    JobCount { jobs: u64, [7] stalled: u64 = 0 }
 }
 
 enums! {

@@ -22,6 +22,7 @@ use ha_core::control::vip_segment::SegmentReport;
 use ha_core::control::warm_up::Warmth;
 use ha_core::model::TimersReport;
 use ha_core::model::check::HealthReason;
+use ha_core::routing::waiting::WaitingJobs;
 use ha_core::state::labels::NodeLabels;
 use ha_core::state::trust::{Credentials, Digest};
 use std::collections::{BTreeMap, BTreeSet};
@@ -98,7 +99,11 @@ structs! {
         [5] owner_probe: Polling = Polling::Off,
         [6] is_shutting_down: bool = false,
         [6] has_slow_disk: bool = false,
+        [7] absent_ports: BTreeMap<ServerId, BTreeSet<u16>> = BTreeMap::new(),
+        [7] new_ports: BTreeMap<ServerId, BTreeSet<u16>> = BTreeMap::new(),
+        [7] waiting_jobs: BTreeMap<SocketAddr, WaitingJobs> = BTreeMap::new(),
     }
+    WaitingJobs { jobs: u32, is_long: bool, is_full: bool }
     PathFaults { has_arp_cache: bool, has_lost_relay: bool }
     NodeDetails { node_labels: NodeLabels, hooks: BTreeMap<String, HookReport>, runs: ActionReport, cross_checks: CrossCheckReport }
     CrossCheckReport { meshes: BTreeMap<String, MeshReport>, copies: BTreeMap<String, DigestReport> }

@@ -83,6 +83,7 @@ kinds! {
     29 => ha_core::control::carry_over::ListReply,
     30 => ha_core::routing::jobs::JobQuery,
     31 => ha_core::routing::jobs::JobCount,
+    32 => ha_core::control::cut_jobs::JobList,
 }
 
 /// Why a record cannot be decoded or encoded.

@@ -214,6 +214,7 @@ impl PeerChannels {
             Call::TransferLeader => client.transfer_leader(envelope).await,
             Call::Merge => client.merge(envelope).await,
             Call::Jobs => client.jobs(envelope).await,
+            Call::JobList => client.job_list(envelope).await,
             Call::CarryOver => client.carry_over(envelope).await,
             Call::Release => client.release(envelope).await,
             Call::InstallSnapshot => {

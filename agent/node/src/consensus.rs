@@ -14,6 +14,8 @@ mod backlog;
 pub mod carry_over;
 mod compaction;
 pub mod convert;
+pub(crate) mod cut_jobs;
+pub(crate) mod emptying;
 mod inbound;
 mod local_changes;
 pub mod log;
@@ -23,7 +25,6 @@ pub mod peer_addresses;
 pub mod recovery;
 mod replica_wait;
 pub mod revert_guard;
-pub(crate) mod shutdown;
 mod takeover;
 pub mod terms;
 mod ticks;
@@ -105,7 +106,9 @@ pub struct Consensus<R: Runtime> {
     history: Arc<HistoryGuard<R>>,
     pub(crate) backlog: Arc<backlog::Backlog>,
     carry_over: Arc<CarryOver>,
-    pub(crate) shutdown: Arc<shutdown::Shutdown>,
+    pub(crate) shutdown: Arc<crate::shutdown::Shutdown>,
+    host: Arc<emptying::Host>,
+    cut_jobs: Arc<cut_jobs::CutJobs>,
 }
 
 impl<R: Runtime> Clone for Consensus<R> {
@@ -133,6 +136,8 @@ impl<R: Runtime> Clone for Consensus<R> {
             backlog: self.backlog.clone(),
             carry_over: self.carry_over.clone(),
             shutdown: self.shutdown.clone(),
+            host: self.host.clone(),
+            cut_jobs: self.cut_jobs.clone(),
         }
     }
 }
@@ -211,6 +216,8 @@ impl<R: Runtime> Consensus<R> {
             backlog: Arc::default(),
             carry_over: Arc::default(),
             shutdown: Arc::default(),
+            host: Arc::default(),
+            cut_jobs: Arc::default(),
             versions,
             acknowledged,
             replica_wait: Arc::default(),

@@ -14,7 +14,9 @@ use crate::log_store::LogStore;
 use ha_core::base::id::{NodeId, ServerId};
 use ha_core::base::time::{Instant, Timestamp};
 use ha_core::control::controller::Stalls;
+use ha_core::control::cut_jobs::Job;
 use ha_core::control::direct::{DirectFault, DirectProbe, DirectProbeResult};
+use ha_core::control::emptying::OpenSession;
 use ha_core::control::hooks::NodeDetails;
 use ha_core::control::owner_probe::Polling;
 use ha_core::control::revert_guard::{Beacon, HistoryReply, HistoryRequest, SegmentProbe};
@@ -25,8 +27,10 @@ use ha_core::control::warm_up::ListenerRecord;
 use ha_core::model::check::{CheckResult, Probe, Shortage};
 use ha_core::model::{ClusterConfig, PortRange, VirtualIp};
 use ha_core::routing::clientip::{ClientIpConfig, ClientIpProblem};
+use ha_core::routing::close::CloseReason;
 use ha_core::routing::direct::{DirectConnection, DirectPlan, SeenClient, StickyChange};
 use ha_core::routing::refusal::RefusedPorts;
+use ha_core::routing::waiting::WaitingJobs;
 use ha_core::state::Facts;
 use ha_core::state::direct::Link;
 use ha_core::state::trust::Credentials;
@@ -66,6 +70,8 @@ pub enum Call {
     CarryOver,
     /// Counts the jobs that the receiver forwards to the sender's machine.
     Jobs,
+    /// Lists the sender's running jobs, and those that were cut.
+    JobList,
 }
 
 /// Why a call failed.
@@ -387,10 +393,24 @@ pub trait SelfCheck: Send + Sync + 'static {
     }
     /// Sessions and queued clients by server, including those of [`CarryOverHost::pass_on`].
     fn sessions(&self) -> BTreeMap<ServerId, u32>;
-    /// The server of each job that this node's proxy has had for at least `min_age`. A session counts
-    /// as a job until it has been reviewed, which the first call brings about. Blocks.
-    fn jobs(&self, _min_age: Duration) -> Vec<Option<ServerId>> {
+    /// The TCP sessions of this node's proxy. A session counts as a job until it has been reviewed,
+    /// which the first call brings about. Blocks.
+    fn open_sessions(&self) -> Vec<OpenSession> {
         Vec::new()
+    }
+    /// Closes those of the sessions that are still idle. Blocks.
+    fn close_idle(&self, _: &BTreeSet<ClientConnection>) {}
+    /// The documents that the proxy is delivering, up to the limit of one list.
+    fn running_jobs(&self) -> Vec<Job> {
+        Vec::new()
+    }
+    /// The documents whose session has ended unfinished since the last call.
+    fn take_ended_jobs(&self) -> Vec<(Job, CloseReason)> {
+        Vec::new()
+    }
+    /// The jobs that wait in the proxy, by the address to which they were sent.
+    fn waiting_jobs(&self) -> BTreeMap<SocketAddr, WaitingJobs> {
+        BTreeMap::new()
     }
     /// The connections to the local ports of the virtual IPs, and whether each is a job. Blocks.
     fn local_connections(&self, _facts: &Facts) -> BTreeMap<ClientConnection, bool> {

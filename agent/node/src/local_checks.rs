@@ -1,5 +1,5 @@
 //! Checks the servers on this machine, and the services that the virtual IPs follow. Only the
-//! scheduled checks connect. Between them, the service manager and the list of listeners show a
+//! scheduled checks connect to a listener. Between them, the service manager and the list of listeners show a
 //! failure early, so that the VIP owner can check at once.
 //!
 //! ```text
@@ -24,10 +24,9 @@ use ha_core::model::check::{
     CheckKind, CheckResult, CheckRun, HealthReason, Probe, ProbeOrigin, Shortage, ShortageWatch,
 };
 use ha_core::routing::listeners::ports_of;
-use ha_core::routing::refusal::ClosedPorts;
 use ha_core::state::Facts;
 use ha_core::state::placement;
-use ports::PortWatch;
+use ports::{PortReport, PortWatch};
 use sampler::Sampler;
 use saved_listeners::SavedListeners;
 use std::collections::{BTreeMap, BTreeSet};
@@ -72,8 +71,6 @@ pub(crate) struct LocalChecks {
 
 struct LocalServer {
     run: CheckRun,
-    /// The ports to which the check connects.
-    checked_ports: Vec<u16>,
     quick_probe_at: Instant,
     /// Whether the port of a `tcp` check was in the last list of listeners.
     is_listening: Option<bool>,
@@ -115,7 +112,7 @@ pub(crate) struct LocalHealth {
     /// Servers whose last probe failed, or whose port has closed since.
     pub failing: BTreeSet<ServerId>,
     pub warmth: BTreeMap<ServerId, Warmth>,
-    pub closed_ports: ClosedPorts,
+    pub ports: PortReport,
     /// Why the proxy could not connect to any server.
     pub shortage: Option<Shortage>,
     /// The configuration version that was checked.
@@ -179,11 +176,6 @@ impl LocalChecks {
                 let (init, seed) = (place.server.init_state, u64::from(place.id.0));
                 let local = LocalServer {
                     run: CheckRun::new(check, known, init, now, seed),
-                    checked_ports: place
-                        .checked_ports()
-                        .into_iter()
-                        .map(|(_, port)| port)
-                        .collect(),
                     quick_probe_at: now,
                     is_listening: None,
                     failing: None,
@@ -198,6 +190,7 @@ impl LocalChecks {
         if let Some(listeners) = &listing {
             self.ports.record(now, facts, me, listeners.as_deref());
         }
+        self.ports.connect_due(now, &self.prober);
         let listeners = listing.flatten();
         let mut has_tcp_check = false;
         for (_, server, probe) in &probes {
@@ -232,12 +225,12 @@ impl LocalChecks {
                 .poll(now, (facts, me), &*self.prober, &mut self.restarts);
         }
         let list = || self.prober.listeners();
-        if self.restarts.is_watching() || !self.ports.closed().is_empty() {
+        if self.restarts.is_watching() || self.ports.has_closed() {
             // A restart that falls between two lists would get no warm-up, and the VIP may refuse
             // clients until a list shows the port again.
             self.listing.begin_due(now, Duration::ZERO, list);
         } else if has_tcp_check
-            || placement::on_node(facts, me).any(|place| place.watched_ports().next().is_some())
+            || placement::on_node(facts, me).any(|place| !place.watched_ports().is_empty())
         {
             self.listing.begin_due(now, LIST_EVERY, list);
         }
@@ -313,15 +306,11 @@ impl LocalChecks {
 
     /// Waits for a probe and records its result. Never completes if none is running. Cancel-safe.
     pub(crate) async fn next(&mut self) {
-        if self.in_flight.is_empty() {
-            return self.vips.next().await;
-        }
-        let done = match select(self.in_flight.next(), std::pin::pin!(self.vips.next())).await {
-            Either::Left((done, _)) => done,
-            Either::Right(_) => None,
-        };
-        if let Some(done) = done {
-            self.take(done);
+        tokio::select! {
+            biased;
+            Some(done) = self.in_flight.next() => self.take(done),
+            () = self.vips.next() => {}
+            () = self.ports.next(&*self.clock) => {}
         }
     }
 
@@ -350,9 +339,6 @@ impl LocalChecks {
         } else if done.whole {
             local.failing = None;
             local.is_unproven = false;
-            for port in &local.checked_ports {
-                self.ports.on_check_passed(done.server, *port);
-            }
         }
         if done.scheduled {
             local.run.on_checked(now, result);
@@ -400,7 +386,7 @@ impl LocalChecks {
             down: down.map(|(id, local)| (*id, why(local))).collect(),
             failing: failing.map(|(id, _)| *id).collect(),
             warmth: self.restarts.report(),
-            closed_ports: self.ports.closed(),
+            ports: self.ports.report(),
             shortage: self.shortage.confirmed(),
             config_version: self.config_version,
         }

@@ -2,8 +2,9 @@
 //!
 //! ```text
 //!   start: Raft, from disk > first self-check > driver, binder, forwarder, reporter
-//!   stop:  consensus.serve_open_jobs > hand_over > finish_jobs > stop_finishing
-//!          > the caller releases the virtual IPs > stop > consensus.shutdown
+//!   stop:  consensus.begin_stop > consensus.serve_open_jobs > hand_over > finish_jobs
+//!          > stop_finishing > the caller releases the virtual IPs > consensus.flush_cut_jobs
+//!          > stop > consensus.shutdown
 //! ```
 //!
 //! Openraft's tasks run on the runtime that first polls [`Node::start`]. All other tasks go through
@@ -170,7 +171,7 @@ impl<R: Runtime> Node<R> {
         }
         consensus.hold_elections();
         consensus.listen_at(settings.listen);
-        consensus.attach_machine(self_check.clone());
+        consensus.attach_machine(self_check.clone(), view.subscribe());
         consensus.backlog.publish_to(view.clone());
         let previous_address = consensus.history().previous_address();
         let node = Node {
@@ -234,6 +235,7 @@ impl<R: Runtime> Node<R> {
         let binding = node.essential(Box::pin(binding));
         node.env.tasks.spawn_background("binder", binding);
         node.start_backlog();
+        node.start_job_tasks();
         node.spawn("report", reporter.run(found, servers));
         Ok(node)
     }
@@ -297,6 +299,14 @@ impl<R: Runtime> Node<R> {
         let (consensus, survivor) = (self.consensus.clone(), self.driver.survivor());
         let task = Box::pin(consensus.run_local_changes(survivor));
         self.env.tasks.spawn_background("local-changes", task);
+    }
+
+    fn start_job_tasks(&self) {
+        let emptying = self.consensus.clone().run_emptying(self.driver.clone());
+        let tasks = &self.env.tasks;
+        tasks.spawn_background("emptying", self.essential(Box::pin(emptying)));
+        let cut_jobs = self.consensus.clone().run_cut_jobs(self.driver.clone());
+        tasks.spawn_background("cut-jobs", self.essential(Box::pin(cut_jobs)));
     }
 
     fn reporter(&self, settings: &NodeSettings, pings: PingTracker) -> Reporter<R> {
@@ -394,17 +404,15 @@ impl<R: Runtime> Node<R> {
         true
     }
 
-    /// Waits while this node, as a former owner, is delivering jobs. Returns whether they have all
-    /// ended within `limit`. Idle connections do not count.
-    pub async fn finish_jobs(&self, limit: Duration) -> bool {
-        // A follower has not reported that yet, and the VIP must not return to it.
-        self.consensus.report_unable(STOPPING);
-        let former_owner = &self.consensus.carry_over().former_owner;
-        let deadline = self.env.clock.now() + limit;
-        while former_owner.has_jobs() && self.env.clock.now() < deadline {
-            self.env.clock.sleep(ANNOUNCE_POLL).await;
-        }
-        !former_owner.has_jobs()
+    /// Waits while this node, as a former owner, is delivering jobs. Calls `on_wait` if there are any.
+    /// Returns whether they have ended in time.
+    pub async fn finish_jobs(&self, on_wait: impl FnOnce()) -> bool {
+        let on_wait = || {
+            // A follower has not reported that yet, and the VIP must not return to it.
+            self.consensus.report_unable(STOPPING);
+            on_wait();
+        };
+        self.consensus.finish_jobs(&self.driver, on_wait).await
     }
 
     /// Resets what this former owner has not finished, and tells the VIP owner. Otherwise that node

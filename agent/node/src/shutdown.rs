@@ -5,26 +5,30 @@
 //!                           `--> no new jobs; the VIP moves now if its connections survive that
 //! ```
 //!
-//! Only the jobs that were open count, because the last usable server keeps getting new ones. Every
-//! wait ends at a deadline on this node's clock, and none depends on another machine's answer.
+//! Only the sessions that were open count, because the last usable server keeps getting new ones.
+//! Every wait ends at a limit on this node's clock, whatever the other machines answer.
+
+mod peers;
 
 use crate::consensus::Consensus;
-use crate::consensus::shutdown::{Announcement, OpenJobs};
+use crate::consensus::emptying::{POLL, ends_at};
 use crate::consensus::types::Runtime;
 use crate::driver::DriverHandle;
-use futures_util::future::join_all;
 use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
 use ha_core::control::controller::{Controller, Event, HandoverReason, Urgency};
-use std::collections::BTreeMap;
+use ha_core::control::emptying::{ALONE_WAIT, Path, Reviewed, WaitLimit, has_other_server};
+use ha_core::routing::jobs::JobCount;
+use peers::PeerJobs;
+use std::sync::Mutex;
 use std::time::Duration;
 
-/// How long the leader may take to record the announcement or to hand over, and how long the jobs
-/// of a node that has stopped answering still count.
+/// How long the leader may take to record the announcement or to hand over.
 const PEER_WAIT: Duration = Duration::from_secs(3);
-/// In a shutdown, the service manager stops the agent this soon after the deadline.
+/// In a shutdown, the service manager stops the agent this soon after the wait.
 const STOP_FOLLOWS_WITHIN: Duration = Duration::from_secs(15);
-const POLL: Duration = Duration::from_millis(200);
+/// A machine takes clients again if no shutdown follows its wait within this time.
+const EXPIRES_AFTER: Duration = Duration::from_secs(600);
 
 /// The result of [`Consensus::prepare_shutdown`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,6 +36,8 @@ pub enum Preparation {
     /// The jobs that were open have ended.
     Finished,
     Deadline,
+    /// A node that had jobs for this machine has stopped answering.
+    Unknown,
     Cancelled,
     NoQuorum,
 }
@@ -42,13 +48,56 @@ impl Preparation {
         match self {
             Self::Finished => "finished",
             Self::Deadline => "deadline",
+            Self::Unknown => "unknown",
             Self::Cancelled => "cancelled",
             Self::NoQuorum => "no-quorum",
         }
     }
 }
 
+/// The announcement of a shutdown, and the stop of the agent.
+#[derive(Default)]
+pub(crate) struct Shutdown {
+    announced: Mutex<Option<Announcement>>,
+    stop: Mutex<Option<Wait>>,
+}
+
+#[derive(Clone, Copy)]
+struct Announcement {
+    wait: Wait,
+    ended_at: Option<Instant>,
+    /// Without quorum, nothing can keep new clients away.
+    is_withdrawn: bool,
+}
+
+#[derive(Clone, Copy)]
+struct Wait {
+    limit: WaitLimit,
+    /// The sessions that were open at this time count.
+    since: Instant,
+}
+
 impl<R: Runtime> Consensus<R> {
+    /// The flag for this node's report.
+    pub(crate) fn is_shutting_down(&self) -> bool {
+        let now = self.env.clock.now();
+        let announced = lock(&self.shutdown.announced).filter(|a| !a.is_withdrawn);
+        announced.is_some_and(|a| a.ended_at.is_none_or(|at| now < at + EXPIRES_AFTER))
+    }
+
+    pub(crate) fn is_stopping(&self) -> bool {
+        lock(&self.shutdown.stop).is_some()
+    }
+
+    /// Whether the sessions through this node are about to end with its agent.
+    pub(crate) fn is_leaving(&self) -> bool {
+        self.is_stopping() || self.is_shutting_down()
+    }
+
+    pub fn cancel_shutdown(&self) {
+        *lock(&self.shutdown.announced) = None;
+    }
+
     /// Empties this machine, for at most `limit`. Call it while the applications still run.
     pub async fn prepare_shutdown(&self, driver: &DriverHandle, limit: Duration) -> Preparation {
         tracing::info!(
@@ -56,62 +105,78 @@ impl<R: Runtime> Consensus<R> {
             limit.as_secs()
         );
         let result = self.empty_machine(driver, limit).await;
-        if result == Preparation::Deadline {
-            tracing::warn!("jobs are still running, and the shutdown will cut them");
-        } else {
-            tracing::info!(
+        match result {
+            Preparation::Deadline => {
+                tracing::warn!("jobs are still running, and the shutdown will cut them")
+            }
+            Preparation::Unknown => tracing::warn!(
+                "a node that forwards jobs to this machine does not answer, so the shutdown may cut them"
+            ),
+            _ => tracing::info!(
                 result = result.word(),
                 "the wait before the shutdown has ended"
-            );
+            ),
         }
         result
     }
 
-    async fn empty_machine(&self, driver: &DriverHandle, limit: Duration) -> Preparation {
+    async fn empty_machine(&self, driver: &DriverHandle, longest: Duration) -> Preparation {
         let at = self.env.clock.now();
-        let deadline = at + limit;
-        if driver.ask(move |c| c.has_lost_quorum(at)).await != Some(false) {
-            return Preparation::NoQuorum;
-        }
-        *lock(&self.shutdown.announced) = Some(Announcement {
-            at,
-            deadline,
-            open: None,
-        });
-        // The flag stays even without the record, because a leader with slow disks acts on it too.
-        let is_recorded = || {
-            self.facts()
-                .restarts
-                .get(&self.me())
-                .is_some_and(|r| r.is_shutting_down)
+        let had_quorum = self.has_quorum(driver).await;
+        let mut wait = Wait {
+            limit: WaitLimit::new(at, longest),
+            since: at,
         };
-        self.wait_until(
-            deadline.min(at + PEER_WAIT + self.grant_length()),
-            is_recorded,
-        )
-        .await;
-        // The machine first stops admitting, and then counts.
-        self.env.clock.sleep(POLL).await;
-        let open = self.open_jobs().await;
-        if let Some(announced) = &mut *lock(&self.shutdown.announced) {
-            announced.open = Some(open.clone());
+        *lock(&self.shutdown.announced) = Some(Announcement {
+            wait,
+            ended_at: None,
+            is_withdrawn: false,
+        });
+        // The caller may go away, and the announcement must still expire.
+        let _ends = EndOfWait(self);
+        if had_quorum {
+            // The flag stays even without the record, because a leader with slow disks acts on it too.
+            let is_recorded = || {
+                self.facts()
+                    .restarts
+                    .get(&self.me())
+                    .is_some_and(|r| r.is_shutting_down)
+            };
+            let recorded_within = longest.min(PEER_WAIT + self.grant_length());
+            self.wait_until(at + recorded_within, is_recorded).await;
+            // The machine first stops admitting, and then counts.
+            self.env.clock.sleep(POLL).await;
         }
-        let result = self.await_jobs(&open, deadline).await;
+        wait.since = self.note_open_sessions().await;
+        let result = self.await_jobs(driver, &mut wait).await;
+        let lacks_quorum = !had_quorum && !self.has_quorum(driver).await;
+        if let Some(announced) = &mut *lock(&self.shutdown.announced) {
+            announced.wait = wait;
+            announced.is_withdrawn = lacks_quorum;
+        }
+        match result {
+            Preparation::Cancelled => result,
+            _ if lacks_quorum => Preparation::NoQuorum,
+            _ => {
+                self.move_vip_away(driver).await;
+                result
+            }
+        }
+    }
+
+    /// The applications may stop before the agent does.
+    async fn move_vip_away(&self, driver: &DriverHandle) {
         let successor = |c: &Controller| {
             let to = c.holding().and(c.successor(Urgency::Planned));
             to.filter(|to| c.is_answering(*to))
         };
-        if result != Preparation::Cancelled
-            && let Some(to @ Some(_)) = driver.ask(successor).await
-        {
-            // The applications may stop before the agent does.
+        if let Some(to @ Some(_)) = driver.ask(successor).await {
             let reason = HandoverReason::Restart;
             driver.send_reliably(Event::MoveLeader { to, reason }).await;
             let has_moved = || self.raft_status().leader != Some(self.me());
             self.wait_until(self.env.clock.now() + PEER_WAIT, has_moved)
                 .await;
         }
-        result
     }
 
     async fn wait_until(&self, deadline: Instant, holds: impl Fn() -> bool) {
@@ -120,88 +185,174 @@ impl<R: Runtime> Consensus<R> {
         }
     }
 
+    async fn has_quorum(&self, driver: &DriverHandle) -> bool {
+        let now = self.env.clock.now();
+        driver.ask(move |c| c.has_lost_quorum(now)).await == Some(false)
+    }
+
+    /// Returns a time by which every open session has had its first review.
+    async fn note_open_sessions(&self) -> Instant {
+        self.review_sessions(|_, _, _| ()).await;
+        self.env.clock.now()
+    }
+
+    /// Counts the remaining sessions that concern a wait. An unknown number counts as one.
+    async fn count_jobs(
+        &self,
+        since: Instant,
+        concerns: impl Fn(&Reviewed) -> bool + Send + 'static,
+    ) -> JobCount {
+        let count =
+            self.review_sessions(move |emptying, _, now| emptying.count(now, since, concerns));
+        count.await.unwrap_or(JobCount {
+            jobs: 1,
+            stalled: 0,
+        })
+    }
+
+    /// Whether a wait must give up on the jobs that remain.
+    async fn is_over(&self, driver: &DriverHandle, limit: &mut WaitLimit, left: JobCount) -> bool {
+        let has_other = |(_, routes): (_, std::sync::Arc<_>)| {
+            has_other_server(&self.facts(), &routes, self.me())
+        };
+        let is_alone = !self.machine().is_some_and(has_other) || !self.has_quorum(driver).await;
+        let has_stalled = left.jobs > 0 && left.stalled >= left.jobs;
+        limit.is_reached(self.env.clock.now(), is_alone) || has_stalled
+    }
+
     /// Waits for the jobs that end at this machine or pass through it.
-    async fn await_jobs(&self, open: &OpenJobs, deadline: Instant) -> Preparation {
-        let clock = &self.env.clock;
-        let facts = self.facts();
-        // A former VIP owner has jobs too, so every server is asked.
-        let peers = facts
-            .members
-            .keys()
-            .filter(|n| **n != self.me() && facts.is_server(**n));
-        // Until its first answer, the leader is assumed to have jobs.
-        let mut had_jobs_at =
-            BTreeMap::from_iter(self.raft_status().leader.map(|node| (node, open.at)));
-        had_jobs_at.remove(&self.me());
-        let peers = Vec::from_iter(peers.copied());
-        while clock.now() < deadline {
+    async fn await_jobs(&self, driver: &DriverHandle, wait: &mut Wait) -> Preparation {
+        let (me, since) = (self.me(), wait.since);
+        let mut peers = PeerJobs::new(self, driver).await;
+        loop {
             if !self.is_shutting_down() {
                 return Preparation::Cancelled;
             }
-            let counts = join_all(peers.iter().map(|node| self.ask_for_jobs(*node, open))).await;
-            for (node, count) in peers.iter().zip(counts) {
-                match count {
-                    Some(0) => had_jobs_at.remove(node),
-                    Some(_) => had_jobs_at.insert(*node, clock.now()),
-                    None => None,
-                };
-            }
-            had_jobs_at.retain(|_, at| clock.now() < *at + PEER_WAIT);
-            let has_jobs = self.has_proxied_jobs(open).await
-                || self.has_local_jobs(open).await
-                || !had_jobs_at.is_empty();
-            if !has_jobs {
+            let forwarded = peers.ask(self, since).await;
+            let facts = self.facts();
+            let concerns = move |open: &Reviewed| {
+                let is_passed = matches!(open.session.path, Path::Passed(_));
+                open.began <= since && (!is_passed || ends_at(&facts, me, open))
+            };
+            let own = self.count_jobs(since, concerns).await;
+            let left = JobCount {
+                jobs: own.jobs.saturating_add(forwarded.jobs),
+                stalled: own.stalled.saturating_add(forwarded.stalled),
+            };
+            if left.jobs == 0 && peers.has_given_up() {
+                return Preparation::Unknown;
+            } else if left.jobs == 0 {
                 return Preparation::Finished;
+            } else if self.is_over(driver, &mut wait.limit, left).await {
+                return Preparation::Deadline;
             }
-            clock.sleep(POLL).await;
+            self.env.clock.sleep(POLL).await;
         }
-        Preparation::Deadline
     }
 
-    /// The announcement of the shutdown to which a stop of the agent belongs. An older one was made
-    /// by hand, and must not leave the stop without time.
-    fn running_shutdown(&self) -> Option<Announcement> {
-        let announced = lock(&self.shutdown.announced).clone();
-        announced.filter(|a| self.env.clock.now() < a.deadline + STOP_FOLLOWS_WITHIN)
-    }
-
-    /// Until when a stop of the agent may wait for jobs. A shutdown has one deadline for all its steps.
-    pub fn stop_deadline(&self, limit: Duration) -> Instant {
-        let own = self.env.clock.now() + limit;
-        self.running_shutdown()
-            .map_or(own, |shutdown| own.min(shutdown.deadline))
+    /// Begins the stop of the agent, which may wait for jobs for `longest`. A shutdown has one limit for
+    /// all its steps. An older announcement was made by hand, and must not leave the stop without time.
+    pub async fn begin_stop(&self, longest: Duration) {
+        let now = self.env.clock.now();
+        let is_running = |announced: &Announcement| {
+            let earliest_end = announced.wait.limit.began + ALONE_WAIT;
+            now < announced.ended_at.unwrap_or(now).max(earliest_end) + STOP_FOLLOWS_WITHIN
+        };
+        let of_shutdown = lock(&self.shutdown.announced)
+            .filter(is_running)
+            .map(|a| a.wait);
+        let mut wait = of_shutdown.unwrap_or(Wait {
+            limit: WaitLimit::new(now, longest),
+            since: now,
+        });
+        *lock(&self.shutdown.stop) = Some(wait);
+        if of_shutdown.is_none() {
+            wait.since = self.note_open_sessions().await;
+            *lock(&self.shutdown.stop) = Some(wait);
+        }
     }
 
     /// Keeps serving while a stop would reset jobs that were open at its start. Calls `on_wait` if there
     /// are any. Returns whether they have ended in time.
-    pub async fn serve_open_jobs(
+    pub async fn serve_open_jobs(&self, driver: &DriverHandle, on_wait: impl FnOnce()) -> bool {
+        self.wait_in_stop(driver, on_wait, StopStep::Serving).await
+    }
+
+    /// Like [`Consensus::serve_open_jobs`], for the jobs that this node delivers as a former owner.
+    pub(crate) async fn finish_jobs(&self, driver: &DriverHandle, on_wait: impl FnOnce()) -> bool {
+        self.wait_in_stop(driver, on_wait, StopStep::Finishing)
+            .await
+    }
+
+    async fn wait_in_stop(
         &self,
         driver: &DriverHandle,
-        deadline: Instant,
         on_wait: impl FnOnce(),
+        step: StopStep,
     ) -> bool {
-        let open = match self.running_shutdown().and_then(|shutdown| shutdown.open) {
-            Some(open) => open,
-            None => self.open_jobs().await,
-        };
-        let open = self.shutdown.at_stop.get_or_init(|| open).clone();
         let mut on_wait = Some(on_wait);
         loop {
-            let now = self.env.clock.now();
-            let resets = driver
-                .ask(move |c| c.stop_resets_sessions(now, open.at))
-                .await
-                == Some(true);
-            let has_jobs = self.has_local_jobs(&open).await
-                || (resets && self.carry_over().next_owner.passes_jobs())
-                || (resets && self.has_proxied_jobs(&open).await);
-            if !has_jobs || now >= deadline {
-                return !has_jobs;
+            let Some(mut wait) = *lock(&self.shutdown.stop) else {
+                return true;
+            };
+            let left = self.jobs_of_stop(driver, wait.since, step).await;
+            if left.jobs == 0 {
+                return true;
+            }
+            let is_over = self.is_over(driver, &mut wait.limit, left).await;
+            *lock(&self.shutdown.stop) = Some(wait);
+            if is_over {
+                return false;
             }
             if let Some(on_wait) = on_wait.take() {
                 on_wait();
             }
             self.env.clock.sleep(POLL).await;
+        }
+    }
+
+    async fn jobs_of_stop(
+        &self,
+        driver: &DriverHandle,
+        since: Instant,
+        step: StopStep,
+    ) -> JobCount {
+        match step {
+            StopStep::Serving => {
+                let now = self.env.clock.now();
+                let resets = driver
+                    .ask(move |c| c.stop_resets_sessions(now, since))
+                    .await
+                    == Some(true);
+                let concerns = move |open: &Reviewed| {
+                    open.began <= since && (resets || open.session.path == Path::Local)
+                };
+                self.count_jobs(since, concerns).await
+            }
+            // A former owner accepts nothing, so even a session that began during the stop counts.
+            StopStep::Finishing if self.carry_over().former_owner.has_jobs() => {
+                self.count_jobs(since, |open| open.session.path == Path::Proxy)
+                    .await
+            }
+            StopStep::Finishing => JobCount::default(),
+        }
+    }
+}
+
+#[derive(Clone, Copy)]
+enum StopStep {
+    /// Before the handover.
+    Serving,
+    Finishing,
+}
+
+/// Dates the end of an announcement's wait when it is dropped.
+struct EndOfWait<'a, R: Runtime>(&'a Consensus<R>);
+
+impl<R: Runtime> Drop for EndOfWait<'_, R> {
+    fn drop(&mut self) {
+        if let Some(announced) = &mut *lock(&self.0.shutdown.announced) {
+            announced.ended_at = Some(self.0.env.clock.now());
         }
     }
 }

@@ -21,8 +21,8 @@ pub(crate) use linux::show;
 pub(crate) use windows::restarts_after_failure;
 
 pub use system::{
-    COMMANDS, JOBS_WAIT, disable, is_supervised, is_system_stopping, notify, query, runtime_dir,
-    start, stderr_is_journal, stop, watchdog_timeout,
+    COMMANDS, disable, is_supervised, is_system_stopping, notify, query, runtime_dir, start,
+    stderr_is_journal, stop, watchdog_timeout,
 };
 #[cfg(windows)]
 pub use windows::{
@@ -33,8 +33,8 @@ pub use windows::{
 pub const NAME: &str = "ha-agent";
 /// The exit code after which the service manager does not restart the agent.
 pub const EXIT_NEEDS_ADMIN: u8 = 8;
-/// How long a shutdown of the machine may wait for running jobs.
-pub const SHUTDOWN_WAIT: Duration = Duration::from_secs(60);
+/// How long a stop of the agent or a shutdown of the machine may wait for running jobs.
+pub const JOBS_WAIT: Duration = Duration::from_secs(300);
 
 /// This system's commands, for help and messages.
 #[derive(Clone, Copy, Debug)]

@@ -1,34 +1,57 @@
 //! The proxy's part in [carrying connections over](ha_core::control::carry_over) a move of the VIP,
-//! and in the wait for jobs before a stop.
+//! in the wait for jobs before a stop, and in the naming of cut jobs.
 
 use crate::Proxy;
 use crate::client_sessions;
-use ha_core::base::id::ServerId;
 use ha_core::control::carry_over::{Connections, PassedConnections, SessionOrder};
+use ha_core::control::cut_jobs::Job;
+use ha_core::control::emptying::{OpenSession, SessionState};
 use ha_core::control::tickle::ClientConnection;
 use ha_core::routing::close::CloseReason;
 use ha_core::routing::view::Routes;
-use std::collections::BTreeMap;
+use ha_core::routing::waiting::WaitingJobs;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 /// Longer than the time between two counts of one stop.
 const REVIEWS_LAST: Duration = Duration::from_secs(5);
 
 impl Proxy {
-    /// The server of each job that has lasted for `min_age`. Every session counts until its worker has
-    /// reviewed it, so the caller must ask repeatedly.
-    pub fn jobs(&self, min_age: Duration) -> Vec<Option<ServerId>> {
-        let now = self.shared.now();
-        self.shared.request_reviews(now + REVIEWS_LAST);
-        let mut servers = Vec::new();
+    /// The TCP sessions. Each is a job until its worker has reviewed it, so the caller must ask repeatedly.
+    pub fn open_sessions(&self) -> Vec<OpenSession> {
+        self.shared
+            .request_reviews(self.shared.now() + REVIEWS_LAST);
+        let mut open = Vec::new();
         for table in self.shared.tables() {
-            table.for_each(|entry| {
-                if entry.is_job_of_age(min_age, now) {
-                    servers.push(entry.server());
-                }
+            table.for_each(|entry| open.extend(entry.open_session()));
+        }
+        open
+    }
+
+    /// Resets those of the sessions that are still idle, so that their clients connect again.
+    pub fn close_idle(&self, connections: &BTreeSet<ClientConnection>) {
+        for table in self.shared.tables() {
+            table.cut(|entry| {
+                let is_due = connections.contains(&entry.connection()?);
+                (is_due && entry.state() == SessionState::Idle).then_some(CloseReason::Drained)
             });
         }
-        servers
+    }
+
+    /// The documents that the proxy is delivering, up to the limit of one list.
+    pub fn running_jobs(&self) -> Vec<Job> {
+        self.shared.open_jobs().running()
+    }
+
+    /// The documents whose session has ended unfinished since the last call.
+    pub fn take_ended_jobs(&self) -> Vec<(Job, CloseReason)> {
+        self.shared.open_jobs().take_ended()
+    }
+
+    /// The jobs that wait, by the address to which they were sent.
+    pub fn waiting_jobs(&self) -> BTreeMap<SocketAddr, WaitingJobs> {
+        self.shared.open_jobs().shares().report()
     }
 
     /// The TCP connections, as a former owner lists them.

@@ -24,7 +24,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 /// The protocol-specific parts of connecting a client to a server.
 pub(super) trait Connector {
@@ -47,6 +47,11 @@ pub(super) trait Connector {
     /// Whether the client, whose dispatch `began` then, is sending a job. Its bytes stay unread.
     async fn has_job(&self, _began: Instant) -> bool {
         false
+    }
+
+    /// Keeps that job for `pause`, until the next attempt to find a server.
+    async fn keep_job(&self, _pause: Duration) -> Result<(), CloseReason> {
+        Err(CloseReason::Internal)
     }
 }
 
@@ -450,9 +455,7 @@ async fn run_steps<C: Connector>(
                 if is_first_round && !client.has_job(began).await {
                     return Err(reason);
                 }
-                if timeout(pause, client.gone()).await.is_ok() {
-                    return Err(CloseReason::ClientGone);
-                }
+                client.keep_job(pause).await?;
                 StepResult::Paused
             }
         }

@@ -4,6 +4,7 @@
 
 mod byte_counts;
 mod carried;
+mod document;
 mod history;
 mod job;
 mod reply;
@@ -17,6 +18,8 @@ pub(crate) use timers::SocketWatch;
 use crate::stats::{FrontendStats, ServerStats};
 use crate::timer_wheel::HORIZON;
 use byte_counts::ByteCounts;
+use carried::LastReview;
+use document::Document;
 use ha_core::base::hash::mix;
 use ha_core::base::id::ServerId;
 use ha_core::base::sync::lock;
@@ -69,11 +72,11 @@ pub(super) struct SessionEntry {
     history: History,
     departure: Departure,
     reply: ReplyHints,
+    document: Document,
     /// The worker's sweep will add the new bytes to the shared counters.
     awaits_flush: AtomicBool,
     is_dispatching: AtomicBool,
-    /// The last review after a move has found no job.
-    is_idle: AtomicBool,
+    last_review: LastReview,
     /// Set once the session has a server. From then on idle timers run and bytes count towards it.
     link: Mutex<Option<ServerLink>>,
 }
@@ -113,9 +116,10 @@ impl SessionEntry {
             history: History::new(started),
             departure: Departure::default(),
             reply: ReplyHints::default(),
+            document: Document::default(),
             awaits_flush: AtomicBool::new(false),
             is_dispatching: AtomicBool::new(false),
-            is_idle: AtomicBool::new(false),
+            last_review: LastReview::default(),
             link: Mutex::default(),
         }
     }
@@ -325,8 +329,11 @@ impl SessionEntry {
             return Ok((HORIZON, false));
         };
         let first = !link.sockets.were_checked();
-        let mut next = self.timers.check(self.protocol, &mut link.sockets, now)?;
         self.record_traffic(link, at);
+        let may_hide_upload = link.job.is_unanswered();
+        let mut next = self
+            .timers
+            .check(self.protocol, &mut link.sockets, may_hide_upload, now)?;
         if !self.continues(link, now, at) {
             return Err(CloseReason::ServerDown);
         }

@@ -20,6 +20,7 @@
 //! |---|---|
 //! | sessions | `sessions_max`, at most half of them UDP flows; `limit` per client |
 //! | slots and queues of servers and frontends | `maxconn`, `maxqueue` |
+//! | jobs that wait | a share of the sessions and the memory for each port |
 //! | pipes | a share of the open file limit |
 //! | events | a bounded channel |
 
@@ -41,6 +42,7 @@ mod http;
 mod linux;
 mod listen;
 mod listener_query;
+mod open_jobs;
 mod outbox;
 mod pause;
 mod pool;

@@ -6,6 +6,7 @@ use super::client_sessions::ClientSessions;
 use super::events::{EventSender, ProxyEvent};
 use super::gate::WatchedGate;
 use super::listener_query::ListenerQuery;
+use super::open_jobs::OpenJobs;
 use super::probe_state::Probes;
 use super::recent_clients::RecentClients;
 use super::reserves::Reserves;
@@ -41,6 +42,7 @@ pub(super) struct Shared {
     events: EventSender,
     stop_token: CancellationToken,
     capacity: Capacity,
+    open_jobs: OpenJobs,
     reserves: Reserves,
     tables: Vec<Arc<Table>>,
     client_sessions: ClientSessions,
@@ -60,8 +62,10 @@ impl Shared {
         events: mpsc::Sender<ProxyEvent>,
     ) -> Shared {
         let tables: Vec<Arc<Table>> = (0..workers).map(|_| Arc::default()).collect();
+        let capacity = Capacity::new(gate.counter(), settings.sessions_max as u64);
         Shared {
-            capacity: Capacity::new(gate.counter(), settings.sessions_max as u64),
+            open_jobs: OpenJobs::new(capacity.sessions_max()),
+            capacity,
             intercepts: matches!(settings.listen_mode, ListenMode::Transparent { .. }),
             packets: match &settings.listen_mode {
                 ListenMode::Packet(clients) => Some(clients.clone()),
@@ -173,6 +177,10 @@ impl Shared {
 
     pub(super) fn capacity(&self) -> &Capacity {
         &self.capacity
+    }
+
+    pub(super) fn open_jobs(&self) -> &OpenJobs {
+        &self.open_jobs
     }
 
     pub(super) fn probes(&self) -> &Probes {

@@ -1,7 +1,8 @@
 //! A worker's periodic session work: flushes byte counts and checks timers. It visits only sessions
 //! that were active or are due.
 
-use super::entry::{SessionEntry, Side};
+use super::entry::{REPLY_INTERVAL, SessionEntry, Side};
+use super::shared::Shared;
 use super::table::{SessionCheck, Table};
 use super::timer_wheel::{HORIZON, TICK, TimerEntry, TimerWheel};
 use ha_core::base::time::Instant;
@@ -24,7 +25,14 @@ pub(super) struct Sweep {
 impl Sweep {
     /// Call every few milliseconds while there are sessions. `now` is the worker's coarse time, as
     /// in all methods here. `at` is the same moment on the boot-time clock.
-    pub(super) fn turn(&self, table: &Table, now: u32, at: Instant, check: SessionCheck<'_>) {
+    pub(super) fn turn(
+        &self,
+        shared: &Shared,
+        table: &Table,
+        now: u32,
+        at: Instant,
+        check: SessionCheck<'_>,
+    ) {
         for index in table.take_requested_checks() {
             table.visit(index, |entry, _| self.check_no_later(entry, 0, now));
         }
@@ -39,6 +47,9 @@ impl Sweep {
             let active = self.unflushed.take();
             for entry in active.iter().filter_map(Weak::upgrade) {
                 entry.flush_scheduled(at);
+                if entry.list_if_bulk(shared, now, at) {
+                    self.check_no_later(&entry, REPLY_INTERVAL, now);
+                }
             }
         }
     }

@@ -392,7 +392,8 @@ impl Worker {
         now: Instant,
     ) -> Result<u32, CloseReason> {
         let (mut next, is_progress_due) = entry.check_timers(self.coarse(), now)?;
-        if entry.review_request(&self.shared, self.coarse(), None) {
+        let awaits_reply = entry.review_request(&self.shared, self.coarse(), None);
+        if entry.review_document(&self.shared, self.coarse(), now) || awaits_reply {
             next = next.min(REPLY_INTERVAL);
         }
         if is_progress_due {
@@ -433,7 +434,8 @@ impl Worker {
             // Taking a newer view locks the table, so no check may do that.
             let counted = self.counted_view();
             let check = |entry: &SessionEntry| self.check_session(entry, counted.view(), now);
-            self.sweep.turn(&self.table, self.coarse(), now, &check);
+            self.sweep
+                .turn(shared, &self.table, self.coarse(), now, &check);
             signs.run(self.shared(), &counted, &self.table, self.coarse(), now);
             drop(counted);
             self.journal.settle(self.coarse(), busy);

@@ -10,10 +10,14 @@ use ha_core::base::id::ServerId;
 use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
 use ha_core::control::controller::Stalls;
+use ha_core::control::cut_jobs::Job;
+use ha_core::control::emptying::OpenSession;
 use ha_core::control::hooks::NodeDetails;
 use ha_core::control::owner_probe::Polling;
 use ha_core::control::tickle::ClientConnection;
 use ha_core::control::vip_probe::VipObservation;
+use ha_core::routing::close::CloseReason;
+use ha_core::routing::waiting::WaitingJobs;
 use ha_core::state::Facts;
 use ha_core::state::trust::Credentials;
 use ha_node::action_runs::ActionRuns;
@@ -23,7 +27,7 @@ use ha_node_host::local_address;
 use ha_node_host::vip::VipManager;
 use ha_proxy::Proxy;
 use ha_trust::store::TrustStore;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -125,8 +129,24 @@ impl SelfCheck for HostCheck {
         self.proxy.sessions_by_server()
     }
 
-    fn jobs(&self, min_age: Duration) -> Vec<Option<ServerId>> {
-        self.proxy.jobs(min_age)
+    fn open_sessions(&self) -> Vec<OpenSession> {
+        self.proxy.open_sessions()
+    }
+
+    fn close_idle(&self, connections: &BTreeSet<ClientConnection>) {
+        self.proxy.close_idle(connections);
+    }
+
+    fn running_jobs(&self) -> Vec<Job> {
+        self.proxy.running_jobs()
+    }
+
+    fn take_ended_jobs(&self) -> Vec<(Job, CloseReason)> {
+        self.proxy.take_ended_jobs()
+    }
+
+    fn waiting_jobs(&self) -> BTreeMap<SocketAddr, WaitingJobs> {
+        self.proxy.waiting_jobs()
     }
 
     fn local_connections(&self, facts: &Facts) -> BTreeMap<ClientConnection, bool> {

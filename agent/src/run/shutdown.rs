@@ -1,5 +1,6 @@
 //! Stops the agent: on request, after a failure, or because its data is stale.
 
+use super::cut_jobs;
 use super::journal::Writers;
 use super::membership_check;
 use super::serve;
@@ -7,11 +8,10 @@ use super::services::Services;
 use super::vip_actions::VipActions;
 use crate::BoxError;
 use ha_api::BackgroundTasks;
-use ha_core::base::time::Instant;
 use ha_core::control::lineage::StaleReason;
 use ha_node::driver::SlowestIterations;
 use ha_node_host::environment::Node;
-use ha_os::service::{JOBS_WAIT, SHUTDOWN_WAIT, is_system_stopping};
+use ha_os::service::{JOBS_WAIT, is_system_stopping};
 use ha_setup_bootstrap::identity::Identity;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
@@ -45,25 +45,21 @@ impl Running<'_> {
         }
         tracing::info!("stopping");
         crate::service_manager::stopping();
-        let limit = if is_system_stopping() {
-            SHUTDOWN_WAIT
-        } else {
-            JOBS_WAIT
-        };
         // The node still serves as before, so it must also end as before.
-        let deadline = tokio::select! {
+        tokio::select! {
             biased;
-            () = stop_now.cancelled() => self.services.env.clock.now(),
+            () = stop_now.cancelled() => node.consensus.begin_stop(Duration::ZERO).await,
             () = node.ended() => return Err(self.stop_failed().await),
             why = node.consensus.history().fenced() => return Err(self.stop_stale(why).await),
-            deadline = serve_open_jobs(node, limit) => deadline,
-        };
-        self.stop_gracefully(deadline, stop_now).await;
+            () = serve_open_jobs(node) => {}
+        }
+        self.stop_gracefully(stop_now).await;
         Ok(())
     }
 
     async fn stop_failed(self) -> BoxError {
         self.services.vips.release_for_exit(STOP_WITHIN).await;
+        cut_jobs::flush(self.node, &self.services.config.data_dir).await;
         self.writers.end().await;
         self.vip_actions.finish().await;
         why_ended(self.node).into()
@@ -87,32 +83,30 @@ impl Running<'_> {
         refusal
     }
 
-    async fn stop_gracefully(self, deadline: Instant, stop_now: &CancellationToken) {
+    async fn stop_gracefully(self, stop_now: &CancellationToken) {
         let (services, node) = (self.services, self.node);
         services.action_runs.shutdown(&*services.env.clock).await;
         if !hand_over(services, node).await {
             // The successor has stopped meanwhile, or the VIP has only now come here.
-            let serving = node.consensus.serve_open_jobs(
-                &node.driver,
-                deadline,
-                crate::service_manager::finishing_jobs,
-            );
+            let serving = node
+                .consensus
+                .serve_open_jobs(&node.driver, crate::service_manager::finishing_jobs);
             stop_now.run_until_cancelled(serving).await;
             if node.driver.ask(|c| c.holding().is_some()).await == Some(true) {
                 hand_over(services, node).await;
             }
         }
-        let may_wait = || services.env.clock.now() < deadline && !stop_now.is_cancelled();
-        while node.consensus.carry_over().former_owner.has_jobs() && may_wait() {
-            let limit = deadline.saturating_since(services.env.clock.now());
-            wait_for_jobs(node, limit, stop_now).await;
-            // This node may have won an election during the wait.
-            if node.consensus.raft_status().leader == Some(node.consensus.me()) {
-                hand_over(services, node).await;
-            }
+        let finished = stop_now
+            .run_until_cancelled(finish_jobs(services, node))
+            .await;
+        if finished.is_none() && node.consensus.carry_over().former_owner.has_jobs() {
+            tracing::warn!(
+                "second stop signal received; resetting the connections of running jobs"
+            );
         }
         node.stop_finishing().await;
         services.vips.release_for_exit(STOP_WITHIN).await;
+        cut_jobs::flush(node, &services.config.data_dir).await;
         self.api_tasks.flush().await;
         self.writers.end().await;
         node.stop();
@@ -127,27 +121,23 @@ impl Running<'_> {
     }
 }
 
-/// Waits for the jobs that no handover would save. Returns the deadline of the whole stop.
-async fn serve_open_jobs(node: &Node, limit: Duration) -> Instant {
+/// Waits for the jobs that no handover would save.
+async fn serve_open_jobs(node: &Node) {
     let Node {
         consensus, driver, ..
     } = node;
     if is_system_stopping() {
         crate::service_manager::finishing_jobs();
-        consensus.prepare_shutdown(driver, limit).await;
+        consensus.prepare_shutdown(driver, JOBS_WAIT).await;
     }
-    let deadline = consensus.stop_deadline(limit);
-    if !consensus
-        .serve_open_jobs(driver, deadline, || announce_wait(limit))
-        .await
-    {
+    consensus.begin_stop(JOBS_WAIT).await;
+    if !consensus.serve_open_jobs(driver, announce_wait).await {
         warn_of_running_jobs();
     }
-    deadline
 }
 
-fn announce_wait(limit: Duration) {
-    let seconds = limit.as_secs_f32().ceil();
+fn announce_wait() {
+    let seconds = JOBS_WAIT.as_secs();
     tracing::info!("waiting up to {seconds} s for running jobs to finish before stopping");
     crate::service_manager::finishing_jobs();
 }
@@ -165,19 +155,24 @@ async fn hand_over(services: &Services, node: &Node) -> bool {
     has_handed_over
 }
 
-/// The driver still runs, and keeps resetting the service's watchdog.
-async fn wait_for_jobs(node: &Node, limit: Duration, stop_now: &CancellationToken) {
-    announce_wait(limit);
-    tokio::select! {
-        biased;
-        have_ended = node.finish_jobs(limit) => {
-            if !have_ended {
-                warn_of_running_jobs();
-            }
+/// Waits for the jobs of a former owner. The driver still runs, and keeps resetting the service's
+/// watchdog.
+async fn finish_jobs(services: &Services, node: &Node) {
+    loop {
+        let mut has_waited = false;
+        let on_wait = || {
+            has_waited = true;
+            announce_wait();
+        };
+        let have_ended = node.finish_jobs(on_wait).await;
+        if !have_ended {
+            warn_of_running_jobs();
         }
-        () = stop_now.cancelled() => {
-            tracing::warn!("second stop signal received; resetting the connections of running jobs");
+        // This node may have won an election during the wait.
+        if !has_waited || node.consensus.raft_status().leader != Some(node.consensus.me()) {
+            return;
         }
+        hand_over(services, node).await;
     }
 }
 

@@ -41,6 +41,9 @@ pub struct HistoryArgs {
     /// Only sessions that had begun by this local time, or this long ago
     #[arg(long, value_name = "TIME", value_parser = local_time::until)]
     pub until: Option<u64>,
+    /// List only the jobs that were cut, and must be sent again
+    #[arg(long, conflicts_with_all = ["limit", "after"])]
+    pub cut: bool,
     /// Sessions per page, newest first (at most 5000)
     #[arg(long, default_value_t = 100)]
     pub limit: u32,

@@ -26,6 +26,7 @@ pub(super) async fn list(ctx: &mut Context) -> Result<Exit, Failure> {
         "TO",
         ">DOWNTIME",
         ">SESSIONS LOST",
+        ">JOBS CUT",
         ">MOVED",
         "REASON",
     ]);
@@ -38,6 +39,7 @@ pub(super) async fn list(ctx: &mut Context) -> Result<Exit, Failure> {
             f.to.as_str().into(),
             gap(f),
             number(f.sessions_lost).into(),
+            number(f.told.then_some(f.jobs_cut)).into(),
             number(f.sessions_moved).into(),
             reason(ctx, f).into(),
         ]);
@@ -142,6 +144,12 @@ fn render_report(f: &Failover) -> String {
     if let Some(sessions) = f.sessions_lost {
         let sessions = count(sessions.into(), "session");
         text.push_str(&format!("lost      {sessions}\n"));
+    }
+    if f.jobs_cut > 0 {
+        let jobs = count(f.jobs_cut.into(), "job");
+        text.push_str(&format!(
+            "cut       {jobs}: `ha-cli history --cut` names their clients\n"
+        ));
     }
     if let Some(moved) = f.sessions_moved {
         text.push_str(&match f.kind.as_str() {

@@ -2,7 +2,7 @@
 
 use ha_core::base::units::{bytes, span};
 use ha_os::dns;
-use ha_proto::control::{JournalReply, JournalRequest, JournalSession};
+use ha_proto::control::{CutJob, JournalReply, JournalRequest, JournalSession};
 use ha_proto::{LastUse, last_uses};
 use serde_json::json;
 
@@ -28,12 +28,16 @@ pub(super) async fn run(ctx: &mut Context, args: HistoryArgs) -> Result<Exit, Fa
         until_ms: args.until.unwrap_or(0),
         limit: args.limit,
         after: args.after,
+        cut: args.cut,
         ..JournalRequest::default()
     };
     let found = ctx.cluster.journal(request).await?;
     if ctx.out.is_json() {
         ctx.out.json(&found)?;
         return Ok(Exit::Done);
+    }
+    if args.cut {
+        return print_cut_jobs(ctx, &found.cut_jobs).map(|()| Exit::Done);
     }
     print_sessions(
         ctx,
@@ -194,6 +198,29 @@ fn row(ctx: &Context, s: &JournalSession) -> [Cell; 11] {
         s.code.as_str().into(),
         Cell::tinted(s.why.as_str(), Tint::Quiet),
     ]
+}
+
+fn print_cut_jobs(ctx: &Context, jobs: &[CutJob]) -> Result<(), Failure> {
+    let mut table = Table::new(&[
+        "TIME", "CLIENT", "FRONTEND", "PORT", "SERVER", "NODE", ">SIZE", "CAUSE",
+    ]);
+    for job in jobs {
+        let client = match job.client.as_str() {
+            "" => Cell::tinted("not recorded", Tint::Quiet),
+            client => client.into(),
+        };
+        table.row([
+            local_time::seconds(job.at_ms).into(),
+            client,
+            ctx.names.service(&job.frontend).into(),
+            job.port.to_string().into(),
+            ctx.names.server(&job.server).into(),
+            job.node.as_str().into(),
+            bytes(job.bytes).into(),
+            ctx.names.in_text(&job.why).into(),
+        ]);
+    }
+    ctx.out.table(&table, "no job has been cut")
 }
 
 async fn erase(ctx: &mut Context, client: String, yes: bool) -> Result<Exit, Failure> {

@@ -28,6 +28,7 @@ fn mock_state() -> MockState {
     };
     MockState {
         journal: JournalReply {
+            cut_jobs: Vec::new(),
             sessions: vec![session, nowhere],
             next: "node-2=1.7".into(),
             silent: vec![JournalSilence {

@@ -299,12 +299,15 @@ fn nonsense(me: NodeId, target: &Running, known: u64, last: u64) -> Option<(Call
             last: previous,
             transfer: true,
         })?,
-        Call::Lease | Call::Release | Call::Merge | Call::CarryOver | Call::Jobs => {
-            encoded(&Lease {
-                term: vote.term,
-                sent: instant(),
-            })?
-        }
+        Call::Lease
+        | Call::Release
+        | Call::Merge
+        | Call::CarryOver
+        | Call::Jobs
+        | Call::JobList => encoded(&Lease {
+            term: vote.term,
+            sent: instant(),
+        })?,
     };
     // Sometimes truncated.
     let keep = if happens(100) {

@@ -89,7 +89,12 @@ fn lie(universe: &Universe, to: usize, call: Call, answer: &[u8]) -> Option<Vec<
             expected: vote,
             actual: vote,
         }),
-        Call::InstallSnapshot | Call::Release | Call::Merge | Call::CarryOver | Call::Jobs => None,
+        Call::InstallSnapshot
+        | Call::Release
+        | Call::Merge
+        | Call::CarryOver
+        | Call::Jobs
+        | Call::JobList => None,
     }
 }
 

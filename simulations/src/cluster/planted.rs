@@ -78,6 +78,10 @@ pub enum Planted {
     IdleBetweenBlocks,
     /// A shutdown waits for no job at its servers.
     ShutdownCutsJobs,
+    /// An idle connection to an emptied machine stays open.
+    KeepsIdleConnections,
+    /// The proxy tells nobody of its jobs.
+    HidesCutJobs,
     /// A machine that shuts down keeps getting new jobs.
     ShutdownUnannounced,
     /// A sticky session expires under an open connection.

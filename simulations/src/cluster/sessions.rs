@@ -11,15 +11,18 @@ use super::world::wall_of;
 use ha_core::base::id::ServerId;
 use ha_core::base::time::Instant;
 use ha_core::control::action_runs::ActionReport;
+use ha_core::control::cut_jobs::Job;
+use ha_core::control::emptying::OpenSession;
 use ha_core::control::hooks::NodeDetails;
+use ha_core::control::tickle::ClientConnection;
+use ha_core::routing::close::CloseReason;
 use ha_core::routing::view::ServerView;
 use ha_core::state::trust::Credentials;
 use ha_node::action_runs::ActionRuns;
 use ha_node::environment::CarryOverHost;
 use ha_node::environment::{Boxed, SelfCheck};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
-use std::time::Duration;
 
 /// Long-lived sessions per thousand.
 const LASTING: u64 = 40;
@@ -80,10 +83,33 @@ impl SelfCheck for Open {
         counts
     }
 
-    fn jobs(&self, min_age: Duration) -> Vec<Option<ServerId>> {
+    fn owns_vip(&self) -> bool {
+        self.host.get().is_some_and(|host| host.owns_vip())
+    }
+
+    fn open_sessions(&self) -> Vec<OpenSession> {
         self.host
             .get()
-            .map_or_else(Vec::new, |host| host.jobs(min_age))
+            .map_or_else(Vec::new, |host| host.open_sessions())
+    }
+
+    fn close_idle(&self, connections: &BTreeSet<ClientConnection>) {
+        self.host
+            .get()
+            .into_iter()
+            .for_each(|host| host.close_idle(connections));
+    }
+
+    fn running_jobs(&self) -> Vec<Job> {
+        self.host
+            .get()
+            .map_or_else(Vec::new, |host| host.running_jobs())
+    }
+
+    fn take_ended_jobs(&self) -> Vec<(Job, CloseReason)> {
+        self.host
+            .get()
+            .map_or_else(Vec::new, |host| host.take_ended_jobs())
     }
 
     fn carry_over(&self) -> Option<Arc<dyn CarryOverHost>> {

@@ -21,11 +21,13 @@ mod hangs;
 mod history;
 mod host;
 mod judge;
+mod kept;
 mod lasting_faults;
 mod machines;
 mod mailbox;
 mod mailer;
 mod monitor;
+mod naming;
 mod patch_night;
 mod pauses;
 mod problems;
@@ -77,6 +79,7 @@ pub struct Model {
     mailers: [mailer::Memory; 4],
     mailbox: mailbox::Mailbox,
     affinity: affinity::Affinity,
+    ends: naming::Ends,
     /// The known faults and exceptions that this run has met.
     excuses: BTreeSet<excuses::Excuse>,
     /// How many numbers the calendar has drawn.
@@ -162,6 +165,10 @@ pub async fn run(universe: &Arc<Universe>, setup: Arc<Setup>) {
     while site.with(|m| m.machines.iter().any(machines::Machine::is_cold)) {
         world_ms(1000).await;
     }
+    while !naming::is_settled(&site) {
+        world_ms(1000).await;
+    }
+    naming::check(&site);
     mailbox::await_agreement(&site).await;
     history::check(&site);
     rebalancing::run(&site).await;

@@ -489,6 +489,9 @@ impl ControlService {
         let (cx, journal) = (&self.api.cx, &self.api.journal);
         let cursor = Cursor::read(&r.after)?;
         journal.audit_query(&r, to).await?;
+        if r.cut {
+            return Ok(Response::new(journal.cut_jobs(&r)?));
+        }
         let facts = cx.consensus.facts();
         let parts = facts.members.values().map(|member| {
             let request = pb::JournalRequest {

@@ -52,8 +52,10 @@ impl PeerService {
         let Envelope { from, body } = request.into_inner();
         let from = verified_sender(&caller, &from)?;
         let body = if body.len() <= IN_PLACE_MAX
-            && !matches!(call, Call::Merge | Call::CarryOver | Call::Jobs)
-        {
+            && !matches!(
+                call,
+                Call::Merge | Call::CarryOver | Call::Jobs | Call::JobList
+            ) {
             handle_request(&self.cx.consensus, &self.cx.driver, from, call, &body).await
         } else {
             let (consensus, driver) = (self.cx.consensus.clone(), self.cx.driver.clone());
@@ -129,6 +131,10 @@ impl Service for PeerService {
     }
     async fn jobs(&self, r: Request<Envelope>) -> RpcResult<Envelope> {
         self.answer(Call::Jobs, r).await
+    }
+
+    async fn job_list(&self, r: Request<Envelope>) -> RpcResult<Envelope> {
+        self.answer(Call::JobList, r).await
     }
     async fn carry_over(&self, r: Request<Envelope>) -> RpcResult<Envelope> {
         self.answer(Call::CarryOver, r).await

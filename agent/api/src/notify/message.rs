@@ -8,6 +8,7 @@ use ha_core::control::notify::{DeliveryAttempt, Outgoing, Route};
 use ha_core::control::problem::{Problem, Symptom};
 use ha_core::model::check::ProbeOrigin;
 use ha_core::model::{NotifyChannel, Severity};
+use ha_core::state::events::filter::JOBS_CUT;
 use ha_core::state::events::{EventKind, EventRecord, Wording};
 use ha_core::state::notify::AuditHead;
 use ha_core::state::{Facts, placement};
@@ -39,6 +40,14 @@ pub(super) fn for_attempt(
             _ => describe_event(facts, what, Wording::Display),
         };
         let mut summary = summary(facts, what);
+        // The audit log must not keep addresses that can be erased.
+        if !is_audit_log
+            && what.kind() == JOBS_CUT
+            && let Some(clients) = crate::cut_jobs::name_clients(facts, *seq)
+        {
+            summary = Some(text.clone());
+            text = format!("{text}. {clients}");
+        }
         if outgoing.is_during_drill && !is_audit_log {
             for text in summary.iter_mut().chain([&mut text]) {
                 text.insert_str(0, "during a failover drill: ");

@@ -18,11 +18,12 @@ use std::collections::BTreeMap;
 /// The symptoms that a problem lists in the reply, which still has all conditions.
 const LISTED_MAX: usize = 100;
 /// What a node without quorum observes itself. All but the first need a survivor.
-const KNOWN_WITHOUT_QUORUM: [ConditionKind; 6] = [
+const KNOWN_WITHOUT_QUORUM: [ConditionKind; 7] = [
     QuorumLost,
     VipDown,
     BackendDown,
     PortDown,
+    ConditionKind::JobsWaiting,
     ServerDown,
     ServerHung,
 ];

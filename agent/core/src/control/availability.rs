@@ -10,7 +10,7 @@
 
 use crate::base::id::ServerId;
 use crate::base::time::Instant;
-use crate::model::{PortRange, Protocol};
+use crate::model::Protocol;
 use crate::routing::view::{BackendView, ClientKind, FrontendView, Routes, ServerView};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -98,7 +98,7 @@ impl Serving {
         }
         let listeners = &frontend.spec.listeners;
         let mut failed = BTreeMap::new();
-        for port in listeners.iter().filter_map(single_tcp_port) {
+        for port in frontend.spec.standing_ports() {
             if let Some(since) = self.unserved_since(routes, frontend, Need::Port(port)) {
                 failed.insert(port, since);
             }
@@ -280,11 +280,6 @@ impl ServerRecord {
 
 pub(super) fn gets_clients(backend: &BackendView, server: &ServerView) -> bool {
     server.accepts(ClientKind::New) && !backend.is_standby(server.id)
-}
-
-/// The ports of a range prove nothing, because applications open them on demand.
-pub(super) fn single_tcp_port(range: &PortRange) -> Option<u16> {
-    (range.protocol == Protocol::Tcp && range.first == range.last).then_some(range.first)
 }
 
 /// The subject of a `port-down` condition, or with a server that of `server-hung`.

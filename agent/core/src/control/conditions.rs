@@ -19,6 +19,7 @@ mod packet_loss;
 mod segment;
 mod survivors;
 mod tracker;
+mod waiting_jobs;
 
 pub use crate::state::direct::direct_problem;
 pub use crate::state::events::condition::ConditionKind;
@@ -141,6 +142,7 @@ impl Situation<'_> {
             .or_else(|| self.failing_application());
         let mut found = Vec::from_iter(vip.or_else(|| self.vip_unreachable()));
         found.extend(self.backends_and_ports());
+        found.extend(self.waiting_jobs());
         found.extend(self.unreachable.iter().map(|node| self.node_down(*node)));
         found.extend(self.overdue_nodes());
         found.extend(self.left_out_nodes());

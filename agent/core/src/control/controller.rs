@@ -296,9 +296,6 @@ impl Controller {
                 if self.inputs.own.direct != report.direct {
                     self.leadership.direct.note_evidence();
                 }
-                if self.inputs.own.lacks_sockets != report.lacks_sockets {
-                    actions.push(Action::Refresh);
-                }
                 self.inputs.set_report(now, report);
                 if let Some(renewal) = self.timing.adopt_timers(&mut self.inputs, now) {
                     self.leadership.next_lease = self.leadership.next_lease.min(renewal);
@@ -306,6 +303,7 @@ impl Controller {
             }
             Event::Sessions(counts) => self.leadership.drains.on_sessions(counts),
             Event::FormerOwners(nodes) => self.leadership.drains.on_former_owners(nodes),
+            Event::Emptied(emptied) => self.leadership.drains.on_emptied(emptied),
             Event::LocalConnections(count) => self.on_local_connections(now, count, &mut actions),
             Event::MoveLeader { to, reason } => self.start_handover(now, to, reason, &mut actions),
         }
@@ -513,7 +511,7 @@ impl Controller {
         {
             self.ownership.on_other_owner(actions);
         }
-        self.inputs.facts = facts;
+        self.inputs.set_facts(now, facts);
         self.leadership.direct.invalidate();
         self.survival
             .follow_phase(&self.inputs, &self.ownership, now);

@@ -1,10 +1,15 @@
 //! Frontends: their listeners, protocol mode and client limits.
 
-use super::{FIN_TIMEOUT, IDLE_TIMEOUT, KEEPALIVE, PortRange, Rate, SessionLog};
+use super::{FIN_TIMEOUT, IDLE_TIMEOUT, KEEPALIVE, PortRange, Protocol, Rate, SessionLog};
 use crate::base::network::{Network, mask};
 use serde::Serialize;
 use std::net::IpAddr;
 use std::time::Duration;
+
+/// An application opens the ports of a wider range only on demand.
+const STANDING_RANGE_MAX: usize = 16;
+/// On these ports, FTP, FTPS and the two kinds of RPC tell a client which port they have just opened.
+const NEGOTIATING_PORTS: [u16; 4] = [21, 990, 111, 135];
 
 /// The default of [`Frontend::udp_timeout`].
 pub const UDP_TIMEOUT: Duration = Duration::from_secs(30);
@@ -78,6 +83,23 @@ impl Default for Frontend {
 impl Frontend {
     pub fn is_direct(&self) -> bool {
         self.forward == ForwardMode::Direct
+    }
+
+    /// The TCP ports on which the application listens all the time, so that a closed one is a fault.
+    /// It opens the others on demand, and the VIP would learn that too late for their client.
+    pub fn standing_ports(&self) -> impl Iterator<Item = u16> {
+        let ranges = self
+            .listeners
+            .iter()
+            .filter(|l| l.protocol == Protocol::Tcp);
+        let negotiates = |port: &u16| self.listeners.contains(&PortRange::tcp(*port));
+        let widest = if NEGOTIATING_PORTS.iter().any(negotiates) {
+            1
+        } else {
+            STANDING_RANGE_MAX
+        };
+        let ranges = ranges.map(|range| range.first..=range.last);
+        ranges.filter(move |ports| ports.len() <= widest).flatten()
     }
 }
 

@@ -13,8 +13,6 @@ use std::time::Duration;
 /// This many bytes within [`BULK_WINDOW`] are a document, and not a poll.
 pub const BULK_BYTES: u32 = 8 * 1024;
 pub const BULK_WINDOW: Duration = Duration::from_secs(30);
-/// The longest time for which a job continues on a down server. It equals the default idle timeout.
-pub const FINISH_WITHIN: Duration = Duration::from_secs(35 * 60);
 /// A machine that acknowledges nothing for this long is dead, and not frozen for a snapshot.
 pub const SILENCE_MAX: Duration = Duration::from_secs(12);
 /// The interval between two reviews of a session whose server is down, or whose client has moved.
@@ -33,7 +31,8 @@ const BLOCK_GAP_MAX: Duration = Duration::from_secs(2);
 /// An older session of small blocks is probably a poller, which would keep a moved client on two
 /// servers.
 const SMALL_JOB_MAX: Duration = Duration::from_secs(10);
-/// The longest wait for a session that may be a poller, which would never end.
+/// The longest wait for a session that may be a poller, which would never end. It counts from the
+/// session's start for a dialogue, so that terminals on permanent connections delay nothing.
 const POLLER_WAIT: Duration = Duration::from_secs(60);
 
 const SLOT_SECONDS: u64 = 5;
@@ -84,6 +83,8 @@ pub struct SessionEvidence {
     /// The time since the server's last bytes, if the client has sent none after them.
     pub answered_for: Option<Duration>,
     pub has_client_closed: bool,
+    /// The client has sent in bulk, at any time, and the server has sent nothing after that.
+    pub is_upload_unanswered: bool,
     /// The client's bytes that no server has acknowledged.
     pub held_bytes: u32,
     /// Those bytes pile up: the server's window is closed, or more arrive while there is no server.
@@ -96,9 +97,36 @@ pub struct SessionEvidence {
 }
 
 impl SessionEvidence {
+    /// The evidence of a client whose bytes are all unread.
+    pub fn without_server(unread: u32, is_finished: bool) -> SessionEvidence {
+        SessionEvidence {
+            held_bytes: unread,
+            has_client_closed: is_finished && unread > 0,
+            ..SessionEvidence::default()
+        }
+    }
+
     /// Such a session has relayed nothing, so one look decides, at any time.
     pub fn is_job_without_server(&self) -> bool {
         JobWatch::default().review(Instant::ZERO, Occasion::NoServer, self) == Ruling::Job
+    }
+
+    /// Whether a reset would truncate a document, in either direction. `was_unfinished` is the previous
+    /// answer, which lasts while the server takes nothing.
+    pub fn is_unfinished(&self, was_unfinished: bool) -> bool {
+        let is_bulk = (self.is_bulk_upload && !self.has_client_closed) || self.is_bulk_download;
+        self.is_upload_pending(was_unfinished)
+            || (is_bulk && self.has_moved_within(BLOCK_GAP_MAX))
+            || self.undelivered_bytes >= BULK_BYTES
+    }
+
+    /// Whether the server has neither received a document's end nor replied to its last bytes.
+    pub fn is_upload_pending(&self, was_unfinished: bool) -> bool {
+        if self.held_bytes > 0 {
+            self.is_bulk_upload || self.has_client_closed || was_unfinished
+        } else {
+            self.is_bulk_upload && !self.has_client_closed && self.unanswered_for.is_some()
+        }
     }
 
     fn has_moved_within(&self, time: Duration) -> bool {
@@ -126,9 +154,11 @@ pub struct JobQuery {
     pub min_age: Duration,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct JobCount {
     pub jobs: u64,
+    /// Those of them that have stopped moving.
+    pub stalled: u64,
 }
 
 /// What a session is doing. The first that applies counts.
@@ -137,6 +167,8 @@ enum Activity {
     /// The client sends a document. It may count that as printed in spite of a reset.
     Uploading,
     Downloading,
+    /// An earlier document has no reply yet. It may still lie in the buffers of a busy server.
+    AwaitingReceipt,
     /// A small request has no reply yet, or the first one is still to come.
     Requesting,
     /// A small request has just been answered. This is a small job between two blocks, or a poller.
@@ -165,7 +197,6 @@ impl Occasion {
         match (self, activity) {
             (_, Activity::Idle) => false,
             // A server that takes no new connection may just be busy.
-            (Occasion::ServerDown, Activity::Uploading) => waited < FINISH_WITHIN,
             (_, Activity::Uploading) => true,
             // Any other client sees the reset and connects again, so a poller leaves at once.
             (Occasion::NoServer | Occasion::ServerDown, _) => false,
@@ -173,7 +204,9 @@ impl Occasion {
             (Occasion::ClientMoved, _) if !seen.is_flowing() => false,
             (Occasion::ClientMoved, Activity::Downloading) => waited < POLLER_WAIT,
             (Occasion::ClientMoved, _) => seen.age < SMALL_JOB_MAX,
-            (Occasion::VipMoved | Occasion::Stop, Activity::Conversing) => waited < POLLER_WAIT,
+            (Occasion::VipMoved | Occasion::Stop, Activity::Conversing) => {
+                waited < SMALL_JOB_MAX || seen.age < POLLER_WAIT
+            }
             (Occasion::VipMoved | Occasion::Stop, _) => true,
         }
     }
@@ -244,6 +277,8 @@ impl JobWatch {
             Activity::Uploading
         } else if is_downloading || now < self.download_backlog_until {
             Activity::Downloading
+        } else if seen.is_upload_unanswered {
+            Activity::AwaitingReceipt
         } else if awaits_reply || seen.age < JOB_SHOWS_WITHIN {
             Activity::Requesting
         } else if seen.has_moved_within(BLOCK_GAP_MAX) {

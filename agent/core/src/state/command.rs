@@ -322,6 +322,10 @@ pub enum Command {
         target: AdminTarget,
         began: Timestamp,
     },
+    /// These forwarded ports have worked.
+    RecordWorkingPorts(super::working_ports::BackendPorts),
+    /// Records and announces the jobs that are not known yet, and deletes the expired addresses.
+    RecordCutJobs(Vec<super::cut_jobs::CutJob>),
 }
 
 impl StampedCommand {
@@ -349,6 +353,7 @@ impl StampedCommand {
             | Command::SetTimeline { .. }
             | Command::ReportTakeover(_)
             | Command::RecordAvailability(_)
+            | Command::RecordCutJobs(_)
             | Command::Bind(_)
             | Command::MergeBindings(_)
             | Command::Restore { .. }

@@ -48,6 +48,7 @@ impl Facts {
             clients,
             at,
         });
+        Arc::make_mut(&mut self.cut_jobs).forget_clients(|job| job.is_of(clients));
         let what = EventKind::Note {
             kind: "journal".to_owned(),
             text: stored_text::HISTORY_ERASED.fill(&[&clients]),

@@ -7,12 +7,9 @@ use crate::base::id::{NodeId, ServerId};
 use crate::model::check::{CheckKind, HealthReason, Probe, ProbeHeader, ProbeOrigin};
 use crate::model::{Backend, Check, ClusterConfig, Member, PortRange, Protocol, SendProxy, Server};
 use crate::state::Facts;
+use std::collections::BTreeSet;
 use std::net::IpAddr;
-use std::ops::RangeInclusive;
 use std::time::Duration;
-
-/// An application opens the ports of a wider range only on demand.
-pub const WATCHED_RANGE_MAX: usize = 16;
 
 /// A server with its backend and node.
 #[derive(Clone, Copy, Debug)]
@@ -120,16 +117,18 @@ impl<'a> Placement<'a> {
     }
 
     /// The TCP ports whose listeners its agent watches.
-    pub fn watched_ports(&self) -> impl Iterator<Item = RangeInclusive<u16>> {
-        let ranges = self
-            .listeners()
-            .filter(|range| range.protocol == Protocol::Tcp);
-        let own = ranges.map(|range| {
-            self.server
-                .port
-                .map_or(range.first..=range.last, |port| port..=port)
-        });
-        own.filter(|range| range.len() <= WATCHED_RANGE_MAX)
+    pub fn watched_ports(&self) -> BTreeSet<u16> {
+        let Some(own) = self.server.port else {
+            return self.standing_ports().collect();
+        };
+        let has_tcp = self.listeners().any(|l| l.protocol == Protocol::Tcp);
+        BTreeSet::from_iter(has_tcp.then_some(own))
+    }
+
+    /// The standing ports of all frontends that use its backend.
+    pub(crate) fn standing_ports(&self) -> impl Iterator<Item = u16> {
+        let frontends = self.facts.frontends_of(&self.backend.name).into_iter();
+        frontends.flat_map(|f| f.standing_ports())
     }
 
     /// The listeners of all frontends that use its backend.

@@ -81,9 +81,14 @@ impl Facts {
     /// rolling restart. The VIP then leaves too.
     pub fn is_being_emptied(&self, node: NodeId) -> bool {
         let record = self.node_admin.get(&node);
-        let Some(drain) = record.filter(|r| r.state == AdminState::Drain) else {
+        record.is_some_and(|record| self.is_emptying(record))
+    }
+
+    /// Whether the record is the drain of a patch, a maintenance window or a rolling restart.
+    pub fn is_emptying(&self, drain: &super::AdminRecord) -> bool {
+        if drain.state != AdminState::Drain {
             return false;
-        };
+        }
         let is_window = self
             .planned
             .iter()

@@ -13,6 +13,7 @@ use ha_core::state::command::{
     AdminChange, AdminTarget, Command, DnsAnswer, DrainEnd, HealthChange, HealthOverride,
     StampedCommand,
 };
+use ha_core::state::cut_jobs::CutJob;
 use ha_core::state::direct::DirectTable;
 use ha_core::state::events::typed::TypedEvent;
 use ha_core::state::failover_report::{FailoverTimeline, SurvivorTakeover};
@@ -27,6 +28,7 @@ use ha_core::state::restarts::RestartStep;
 use ha_core::state::stick::{StickEntry, StickKey};
 use ha_core::state::timing::Retiming;
 use ha_core::state::trust::{JoinTicket, TrustCommand};
+use ha_core::state::working_ports::BackendPorts;
 use ha_core::state::{Facts, MaintenancePlan, SurvivorPhase, Weight};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -120,6 +122,8 @@ enums! {
         [6] 126 => Restart { node: NodeId, step: RestartStep },
         [6] 127 => CloseDrain { target: AdminTarget, began: Timestamp },
         [7] 128 => Rebase(version: RecordVersion),
+        [7] 129 => RecordWorkingPorts(ports: BackendPorts),
+        [7] 130 => RecordCutJobs(jobs: Vec<CutJob>),
     }
     RestartStep { 0 => Began, 1 => Booted, 2 => Overdue, 3 => Returned }
     HookCommand {

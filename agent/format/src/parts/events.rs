@@ -10,6 +10,7 @@ use ha_core::model::check::HealthReason;
 use ha_core::model::{AdminState, Role, Severity};
 use ha_core::state::Weight;
 use ha_core::state::command::DrainEnd;
+use ha_core::state::cut_jobs::CutCause;
 use ha_core::state::events::condition::{ConditionKind, ConditionNote};
 use ha_core::state::events::typed::{HandoverCause, TypedEvent};
 use ha_core::state::events::{EventKind, EventLog, EventRecord, EventTarget, TrustChange};
@@ -105,6 +106,7 @@ enums! {
         4 => Drill { step: String },
         [6] 5 => Restart { node: String, step: RestartStep },
         [6] 6 => LeftOut { node: String },
+        [7] 7 => JobsCut { jobs: u32, cause: CutCause, place: String },
     }
     HandoverCause { 0 => Requested, 1 => Planned, 2 => Fault, [5] 3 => Shortage }
     ConditionKind {
@@ -138,6 +140,7 @@ enums! {
         [6] 27 => ServerHung,
         [6] 28 => PacketLoss,
         [6] 29 => VipFlapping,
+        [7] 30 => JobsWaiting,
     }
     EventTarget { 0 => Node(name: String), 1 => Servers(names: Vec<String>) }
     TrustChange {

@@ -10,6 +10,7 @@ use ha_core::base::version::RecordVersion;
 use ha_core::model::check::{AgentCheckState, HealthReason};
 use ha_core::model::{AdminState, ClusterConfig, Member, StickyPolicy, Timing};
 use ha_core::state::command::DrainEnd;
+use ha_core::state::cut_jobs::CutJobs;
 use ha_core::state::direct::DirectTable;
 use ha_core::state::drill_reports::DrillReport;
 use ha_core::state::events::{EventLog, EventRecord};
@@ -25,6 +26,7 @@ use ha_core::state::restarts::Restart;
 use ha_core::state::stick::StickIndex;
 use ha_core::state::timing::{Retiming, TimingChange};
 use ha_core::state::trust::TrustState;
+use ha_core::state::working_ports::BackendPorts;
 use ha_core::state::{
     AdminRecord, AdminSequence, ClusterState, ConfigVersion, DnsRecord, Erasure, Erasures, Facts,
     FormerMember, HealthRecord, MaintenanceLock, MaintenancePlan, OverrideRecord, OwnerRecord,
@@ -84,6 +86,8 @@ structs! {
         [4] rebalancings: Arc<BTreeMap<String, Rebalancing>>,
         [4] drill_reports: Arc<VecDeque<DrillReport>>,
         [6] restarts: BTreeMap<NodeId, Restart>,
+        [7] working_ports: Arc<BackendPorts>,
+        [7] cut_jobs: Arc<CutJobs>,
         server_index: ServerIndex,
     }
     Restart { since: Timestamp, is_shutting_down: bool, is_overdue: bool }

@@ -2,6 +2,7 @@
 
 mod command;
 mod config;
+mod cut_jobs;
 mod direct;
 mod events;
 mod facts;

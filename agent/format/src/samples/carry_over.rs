@@ -4,6 +4,7 @@ use super::{Samples, model};
 use crate::RecordError;
 use ha_core::base::id::ServerId;
 use ha_core::control::carry_over::{CarriedList, CarriedSession, ListReply, SessionOrder};
+use ha_core::control::cut_jobs::{Job, JobList};
 use ha_core::control::tickle::ClientConnection;
 use ha_core::routing::jobs::{JobCount, JobQuery};
 use std::net::{IpAddr, Ipv6Addr};
@@ -17,7 +18,25 @@ pub(super) fn lists(samples: &mut Samples) -> Result<(), RecordError> {
     if samples.at.0 >= 6 {
         let min_age = Duration::from_secs(3);
         samples.record("job-query", "shutdown", JobQuery { min_age })?;
-        samples.record("job-count", "two", JobCount { jobs: 2 })?;
+        let stalled = u64::from(samples.at.0 >= 7);
+        samples.record("job-count", "two", JobCount { jobs: 2, stalled })?;
+    }
+    let cut = model::cut_jobs::jobs(samples.at);
+    if let Some(first) = cut.first() {
+        let running = vec![Job {
+            id: first.id,
+            client: [10, 0, 7, 21].into(),
+            local: ([10, 0, 0, 100], 9100).into(),
+            server: Some(ServerId(1)),
+            bytes: 300_000,
+        }];
+        let list = JobList {
+            run: 7,
+            sequence: 3,
+            running,
+            cut,
+        };
+        samples.record("job-list", "all", list)?;
     }
     let vip4 = IpAddr::from([10, 0, 0, 100]);
     let vip6 = IpAddr::V6(Ipv6Addr::new(0xfd00, 0, 0, 0, 0, 0, 0, 100));

@@ -28,6 +28,7 @@ use ha_core::control::vip_probe::{
 };
 use ha_core::control::vip_segment::SegmentReport;
 use ha_core::control::warm_up::Warmth;
+use ha_core::routing::waiting::WaitingJobs;
 use ha_core::state::trust::Credentials;
 use model::hooks::{hook_report, node_labels};
 use model::incidents::action_report;
@@ -283,6 +284,12 @@ fn leases(samples: &mut Samples) -> Result<(), RecordError> {
     samples.message("lease", "lease", lease)?;
     samples.message("released", "released", Released)?;
     let is_typed = samples.at >= RecordVersion(3);
+    let has_jobs = samples.at >= RecordVersion(7);
+    let waiting = WaitingJobs {
+        jobs: 3,
+        is_long: true,
+        is_full: true,
+    };
     let report = NodeReport {
         obstacle: match is_typed {
             true => ObstacleKind::Check(VipCheckState::Barred),
@@ -298,6 +305,11 @@ fn leases(samples: &mut Samples) -> Result<(), RecordError> {
             .then(|| (ServerId(1), [515, 9100].into()))
             .into_iter()
             .collect(),
+        absent_ports: FromIterator::from_iter(has_jobs.then(|| (ServerId(1), [9101].into()))),
+        new_ports: FromIterator::from_iter(has_jobs.then(|| (ServerId(2), [631].into()))),
+        waiting_jobs: FromIterator::from_iter(
+            has_jobs.then(|| (([10, 0, 0, 100], 9100).into(), waiting)),
+        ),
         lacks_sockets: samples.at >= RecordVersion(5),
         can_carry_over: samples.at >= RecordVersion(5),
         owner_probe: if samples.at >= RecordVersion(5) {

@@ -1,6 +1,7 @@
 //! Values that the sample commands and the sample state share.
 
 pub(super) mod commands;
+pub(super) mod cut_jobs;
 pub(super) mod direct;
 mod drills;
 mod events;

@@ -82,6 +82,7 @@ impl<R: Runtime> Consensus<R> {
                 .next_owner
                 .receive(self.env.clock.now(), from, body),
             Call::Jobs => self.answer_job_query(from, body).await,
+            Call::JobList => self.receive_job_list(from, body).map(|()| Vec::new()),
             Call::Release => {
                 let release: Lease = self.versions.decode_from(from, body)?;
                 let outcome = lock(&self.grant).on_release(from, release);

@@ -286,63 +286,56 @@ async fn a_tcp_check_connects_only_on_schedule() {
     assert!(local.health().failing.is_empty());
 }
 
-#[test]
-fn a_port_is_closed_once_it_loses_its_listener_unless_its_check_passes() {
-    let (mut facts, me) = facts(&[9100, 515], &Check::of(CheckKind::Icmp));
-    Arc::make_mut(&mut facts.config).frontends.push(Frontend {
-        listeners: vec![PortRange::tcp(9100)],
-        backend: "b".to_owned(),
-        ..Frontend::default()
-    });
-    let mut ports = PortWatch::default();
-    let closed_at = |ports: &mut PortWatch, second, listeners: &[SocketAddr]| {
-        ports.record(
-            Duration::from_secs(second).into(),
-            &facts,
-            me,
-            Some(listeners),
-        );
-        Vec::from_iter(ports.closed().into_values().flatten())
-    };
-    let open = [([0, 0, 0, 0], 9100).into()];
-    assert!(closed_at(&mut ports, 0, &open).is_empty());
-    assert_eq!(closed_at(&mut ports, 5, &[]), [9100]);
-    assert!(closed_at(&mut ports, 6, &open).is_empty());
-    assert!(closed_at(&mut ports, 7, &[]).is_empty(), "opened on demand");
-    closed_at(&mut ports, 8, &open);
-    assert_eq!(closed_at(&mut ports, 608, &[]), [9100]);
-    closed_at(&mut ports, 609, &open);
-    assert_eq!(closed_at(&mut ports, 610, &[]), [9100], "a failed restart");
-    ports.record(Duration::from_secs(611).into(), &facts, me, None);
-    assert!(ports.closed().is_empty());
-    ports.on_check_passed(ServerId(9100), 9100);
-    assert_eq!(closed_at(&mut ports, 86_400, &[]), [9100]);
-    ports.on_check_passed(ServerId(9100), 9100);
-    assert!(closed_at(&mut ports, 86_401, &[]).is_empty());
-}
-
-#[test]
-fn a_port_of_a_range_is_watched_once_it_has_listened_for_ten_minutes() {
+/// One server without a connecting check, to which these ports are forwarded.
+fn forwarding(first: u16, last: u16) -> (Facts, NodeId) {
     let (mut facts, me) = facts(&[1], &Check::of(CheckKind::Icmp));
     let config = Arc::make_mut(&mut facts.config);
+    config.backends[0].check = None;
     config.backends[0].servers[0].port = None;
     config.frontends.push(Frontend {
         listeners: vec![PortRange {
-            last: 9101,
-            ..PortRange::tcp(9100)
+            last,
+            ..PortRange::tcp(first)
         }],
         backend: "b".to_owned(),
         ..Frontend::default()
     });
-    let mut ports = PortWatch::default();
-    let mut now = Instant::ZERO;
-    let closed = [&[9100, 9101][..], &[9101], &[9101], &[]].map(|open| {
-        now = now + SECOND * 200;
-        let open = Vec::from_iter(open.iter().map(|port| ([0, 0, 0, 0], *port).into()));
-        ports.record(now, &facts, me, Some(&open));
-        Vec::from_iter(ports.closed().into_values().flatten())
-    });
-    assert_eq!(closed, [&[][..], &[], &[], &[9101]]);
+    (facts, me)
+}
+
+/// The closed, the absent and the new ports.
+fn reported_ports(local: &LocalChecks) -> [Vec<u16>; 3] {
+    let report = local.health().ports;
+    let lists = [report.closed_ports, report.absent_ports, report.new_ports];
+    lists.map(|list| list.into_values().flatten().collect())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_port_of_a_range_is_absent_at_first_and_closed_once_it_has_listened() {
+    let ((facts, me), prober) = (forwarding(13, 14), Arc::<ByPort>::default());
+    let mut local = probing(&prober);
+    watch(&mut local, &facts, me, SECOND).await;
+    assert_eq!(reported_ports(&local), [vec![], vec![13, 14], vec![]]);
+    // Port 13 gets a listener, and NAT forwards port 14.
+    *prober.answers.lock().unwrap() = true;
+    watch(&mut local, &facts, me, SECOND).await;
+    assert_eq!(reported_ports(&local), [vec![], vec![14], vec![]]);
+    watch(&mut local, &facts, me, 30 * SECOND).await;
+    assert_eq!(reported_ports(&local), [vec![], vec![], vec![13]]);
+    assert_eq!(*prober.asked.lock().unwrap(), [(13, 1), (14, 2)].into());
+    *prober.answers.lock().unwrap() = false;
+    watch(&mut local, &facts, me, 2 * SECOND).await;
+    assert_eq!(reported_ports(&local), [vec![13], vec![], vec![]]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_port_without_a_listener_is_unknown_unless_it_refuses() {
+    // Port 10 accepts, and port 11 times out.
+    let ((facts, me), prober) = (forwarding(10, 11), Arc::default());
+    let mut local = probing(&prober);
+    watch(&mut local, &facts, me, 20 * SECOND).await;
+    assert_eq!(local.health().ports, PortReport::default());
+    assert_eq!(prober.asked.lock().unwrap()[&10], 1);
 }
 
 /// One server with a warm-up of 20 s.

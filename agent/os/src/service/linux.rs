@@ -19,8 +19,6 @@ pub const COMMANDS: Commands = Commands {
     admin: "as root",
 };
 
-/// How long after a stop request the agent may wait for running jobs.
-pub const JOBS_WAIT: Duration = Duration::from_secs(60);
 /// The unit's `TimeoutStopSec`, which covers the other steps of a stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -48,7 +46,7 @@ pub fn notify(state: ServiceState<'_>) {
         ServiceState::Stopping(status) => sd_notify::notify(&[Stopping, Status(status)]),
         ServiceState::FinishingJobs(status) => {
             // systemd counts the new limit from this message.
-            let limit = (JOBS_WAIT + STOP_TIMEOUT).as_micros() as u32;
+            let limit = (super::JOBS_WAIT + STOP_TIMEOUT).as_micros() as u32;
             sd_notify::notify(&[ExtendTimeoutUsec(limit), Status(status)])
         }
     };

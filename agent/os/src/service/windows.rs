@@ -12,7 +12,7 @@ pub(crate) use control::restarts_after_failure;
 pub use control::{configure, disable, program, query, register, start, stop, unregister};
 pub use event_log::{EventLog, register_event_source, unregister_event_source};
 
-use super::{Commands, EXIT_NEEDS_ADMIN, NAME, SHUTDOWN_WAIT, ServiceState};
+use super::{Commands, EXIT_NEEDS_ADMIN, JOBS_WAIT, NAME, ServiceState};
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
@@ -45,15 +45,8 @@ const START_TICKS: u32 = 90;
 const WATCHDOG_TICKS: u32 = 20;
 /// Stopping takes up to 3 s to hand over leadership and 3 s to flush the Raft log.
 const STOP_TICKS: u32 = 15;
-/// Windows Installer waits only 30 s for a service to stop, and the last steps need some of that.
-const JOBS_TICKS: u32 = 20;
 /// The limit of a stop that waits for jobs.
-const LONG_STOP_TICKS: u32 = STOP_TICKS + JOBS_TICKS;
-/// The limit of a stop during a shutdown, for which no installer waits.
-const SHUTDOWN_TICKS: u32 = STOP_TICKS + (SHUTDOWN_WAIT.as_secs() / TICK.as_secs()) as u32;
-
-/// How long after a stop request the agent may wait for running jobs.
-pub const JOBS_WAIT: Duration = TICK.saturating_mul(JOBS_TICKS);
+const LONG_STOP_TICKS: u32 = STOP_TICKS + (JOBS_WAIT.as_secs() / TICK.as_secs()) as u32;
 
 /// What the thread that reports to the SCM learns from the other threads.
 enum Progress {
@@ -202,7 +195,7 @@ fn supervise(handle: ServiceStatusHandle, progress: &Receiver<Progress>) -> u8 {
                     "the agent has not responded for {ticks} s and is restarted"
                 ));
             }
-            ScmState::StopPending if ticks >= stop_limit(stop_ticks) => {
+            ScmState::StopPending if ticks >= stop_ticks => {
                 log_error(&format!(
                     "the agent did not stop within {ticks} s and is terminated"
                 ));
@@ -213,19 +206,10 @@ fn supervise(handle: ServiceStatusHandle, progress: &Receiver<Progress>) -> u8 {
     }
 }
 
-/// The ticks that the current stop may take, given those of a plain stop.
-fn stop_limit(plain: u32) -> u32 {
-    if is_system_stopping() {
-        SHUTDOWN_TICKS
-    } else {
-        plain
-    }
-}
-
 fn report(handle: ServiceStatusHandle, state: ScmState, code: u8) {
     let (checkpoint, wait_hint) = match state {
         ScmState::StartPending => (1, TICK * START_TICKS),
-        ScmState::StopPending => (1, TICK * stop_limit(LONG_STOP_TICKS)),
+        ScmState::StopPending => (1, TICK * LONG_STOP_TICKS),
         _ => (0, Duration::ZERO),
     };
     let status = ServiceStatus {

@@ -69,6 +69,15 @@ impl Job {
         }
     }
 
+    /// Whether either side has recently sent in bulk.
+    pub(super) fn is_bulk(&self, now: Instant) -> bool {
+        self.upload.is_bulk(now, BULK_WINDOW) || self.download.is_bulk(now, RESPONSE_WAIT)
+    }
+
+    pub(super) const fn is_unanswered(&self) -> bool {
+        self.is_unanswered
+    }
+
     /// Records the totals of the client and the server, and the side that has sent last.
     pub(super) fn record(&mut self, now: Instant, totals: [u64; 2], last_sender: Side) {
         self.upload.record(now, totals[0] - self.metered[0]);
@@ -98,6 +107,7 @@ impl SessionEntry {
             unanswered_for: (sender == Side::Client).then_some(idle_for),
             answered_for: (sender == Side::Server && self.bytes(sender) > 0).then_some(idle_for),
             has_client_closed: client.is_some_and(StreamHandle::peer_is_done),
+            is_upload_unanswered: link.job.is_unanswered,
             held_bytes,
             is_backed_up: server_silence == Some(Duration::ZERO),
             undelivered_bytes: client.map_or(0, StreamHandle::unacknowledged),

@@ -38,13 +38,16 @@ impl IdleTimers {
     ///
     /// TCP keepalive is enabled at the first check instead of at connect time: it takes eight
     /// system calls, and most sessions end earlier.
+    ///
+    /// `may_hide_upload`: the server has not answered a document, which a hidden send queue may hold.
     pub(super) fn check(
         &self,
         protocol: Protocol,
         sockets: &mut Sockets,
+        may_hide_upload: bool,
         now: u32,
     ) -> Result<u32, CloseReason> {
-        let mut next = self.check_timeouts(protocol, sockets, now)?;
+        let mut next = self.check_timeouts(protocol, sockets, may_hide_upload, now)?;
         let first = !std::mem::replace(&mut sockets.keepalive_set, true);
         for side in [Side::Client, Side::Server] {
             let (end, watched) = (self.side(side), &sockets.ends[side as usize]);
@@ -125,6 +128,7 @@ impl IdleTimers {
         &self,
         protocol: Protocol,
         sockets: &Sockets,
+        may_hide_upload: bool,
         now: u32,
     ) -> Result<u32, CloseReason> {
         match self.ends.iter().filter_map(|end| end.left(now)).min() {
@@ -132,9 +136,16 @@ impl IdleTimers {
             Some(0) => {}
             left => return Ok(left.unwrap_or(HORIZON)),
         }
-        let [client, server] = [Side::Client, Side::Server]
+        let [client, mut server] = [Side::Client, Side::Server]
             .map(|side| self.side(side).activity(sockets.socket(side), now));
-        match [client.time_left(&server), server.time_left(&client)] {
+        let hides_queue = sockets
+            .socket(Side::Server)
+            .is_some_and(StreamHandle::hides_queued_bytes);
+        // A finished stream shows whether it has arrived.
+        server.queued |= may_hide_upload && hides_queue && !server.half_closed;
+        // A printer without paper takes nothing for hours. Only the silence of its machine ends the wait.
+        let server_left = server.time_left(&client).filter(|_| !server.queued);
+        match [client.time_left(&server), server_left] {
             [Some(0), _] => Err(CloseReason::ClientTimeout),
             [_, Some(0)] => Err(CloseReason::ServerTimeout),
             left => Ok(left.into_iter().flatten().fold(RECHECK, u32::min)),

@@ -8,17 +8,13 @@ use crate::worker::Worker;
 use ha_core::model::proxy_header;
 use ha_core::routing::close::CloseReason;
 use ha_core::routing::dispatch::{Forward, StepResult};
-use ha_core::routing::jobs::{JOB_SHOWS_WITHIN, SessionEvidence};
 use ha_os::source_ports;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpSocket;
-use tokio::time::{Instant, sleep};
-
-/// The interval at which the upload of a client without a server is measured.
-const NEXT_BYTES_WITHIN: Duration = Duration::from_millis(250);
+use tokio::time::sleep;
 
 impl Connector for Stream {
     type Server = Stream;
@@ -30,37 +26,11 @@ impl Connector for Stream {
         source: Option<IpAddr>,
         within: Duration,
     ) -> Result<Stream, ConnectError> {
-        connect(address, source, within, self).await
+        connect(address, source, within, self.aborted()).await
     }
 
     async fn gone(&self) {
         self.aborted().await;
-    }
-
-    async fn has_job(&self, began: Instant) -> bool {
-        let socket = self.handle();
-        let watched_since = Instant::now();
-        let mut earlier = None;
-        loop {
-            // Every byte has arrived before the end of the stream, so the end is read first.
-            let is_finished = socket.peer_is_done();
-            let bytes = socket.unread();
-            let seen = SessionEvidence {
-                held_bytes: bytes,
-                is_backed_up: earlier.is_some_and(|earlier| (1..bytes).contains(&earlier)),
-                has_client_closed: is_finished && bytes > 0,
-                ..SessionEvidence::default()
-            };
-            let is_job = seen.is_job_without_server();
-            // Bytes that arrived during the retries may have done so at any time.
-            let silent_since = if bytes == 0 { began } else { watched_since };
-            let is_late = earlier == Some(bytes) && silent_since.elapsed() >= JOB_SHOWS_WITHIN;
-            if is_job || is_finished || is_late {
-                return is_job;
-            }
-            earlier = Some(bytes);
-            sleep(NEXT_BYTES_WITHIN).await;
-        }
     }
 }
 
@@ -68,7 +38,7 @@ impl Connector for Stream {
 pub(crate) async fn find(
     worker: &Worker,
     entry: &SessionEntry,
-    client: &Stream,
+    client: &impl Connector<Server = Stream>,
     held: &mut ServerHold<Stream>,
 ) -> Result<Forward, CloseReason> {
     let mut dispatch = dispatch::begin(entry);
@@ -123,11 +93,11 @@ async fn send_proxy_header(
 ///
 /// The handshake's last ACK waits for the first write. A caller that has nothing to write must
 /// call [`Stream::acknowledge`], because the server cannot accept the connection before.
-async fn connect(
+pub(super) async fn connect(
     address: SocketAddr,
     source: Option<IpAddr>,
     bound: Duration,
-    client: &Stream,
+    client_gone: impl Future<Output = ()>,
 ) -> Result<Stream, ConnectError> {
     tokio::select! {
         biased;
@@ -135,7 +105,7 @@ async fn connect(
             let connected = connected.map_err(ConnectError::Resources)?;
             connected.map(Stream::Kernel).map_err(classify)
         }
-        () = client.aborted() => Err(ConnectError::ClientGone),
+        () = client_gone => Err(ConnectError::ClientGone),
         () = sleep(bound) => Err(ConnectError::TimedOut),
     }
 }

@@ -5,6 +5,7 @@ pub(crate) mod connect;
 pub(crate) mod delivery;
 mod drill_transfer;
 mod proxy_protocol;
+mod raw_client;
 pub(crate) mod relay;
 mod session;
 pub(crate) mod state;

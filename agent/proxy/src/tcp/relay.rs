@@ -13,6 +13,7 @@
 //! the server's handshake, and bytes that arrive with an EOF leave in one packet with the FIN.
 
 use super::delivery::{ABORT_GRACE, DeliveryError, deadlocked, delivered, wait_for_hidden_bytes};
+use super::raw_client::EarlyBytes;
 use super::stream::Stream;
 use crate::entry::{SessionEntry, Side};
 use crate::platform::splice::Pipe;
@@ -106,9 +107,11 @@ pub(super) async fn relay(
     entry: &Arc<SessionEntry>,
     client: &mut Stream,
     server: &mut Stream,
-    [by_client, by_server]: [Vec<u8>; 2],
+    by_client: EarlyBytes,
+    by_server: Vec<u8>,
 ) -> (CloseReason, CloseMode) {
-    let mut inward = Direction::new(Side::Client, by_client);
+    let mut inward = Direction::new(Side::Client, by_client.bytes);
+    inward.eof = by_client.is_complete;
     let mut outward = Direction::new(Side::Server, by_server);
     let relayed = poll_fn(|cx| {
         for inwards in [true, false] {
@@ -368,6 +371,9 @@ impl Direction {
         }
         while self.sent < self.pending.len() {
             self.sent += ready!(Pin::new(&mut *to).poll_write(cx, &self.pending[self.sent..]))?;
+            if to_side == Side::Server {
+                entry.document().set_unsent(self.pending.len() - self.sent);
+            }
             worker.note_sent(entry, to_side);
         }
         if self.sent > 0 {

@@ -11,10 +11,11 @@
 use super::connect::{attach, find};
 use super::delivery::{ABORT_GRACE, DeliveryError, delivered};
 use super::proxy_protocol;
+use super::raw_client::{EarlyBytes, RawClient};
 use super::relay::{CloseMode, relay};
 use super::state::is_draining;
 use super::stream::Stream;
-use crate::entry::SessionEntry;
+use crate::entry::{SessionEntry, Side};
 use crate::http::{self, HttpOutcome, HttpTimers, Upgraded};
 use crate::resources::Resources;
 use crate::worker::Worker;
@@ -110,9 +111,11 @@ impl Session {
     /// Serves a session in TCP mode.
     async fn serve_tcp(&mut self) -> Result<(CloseReason, CloseMode), CloseReason> {
         let held = self.resources.held_mut();
-        let forward = find(&self.worker, &self.entry, &self.client, held).await?;
+        let client = RawClient::new(&self.worker, &self.entry, &self.client);
+        let forward = find(&self.worker, &self.entry, &client, held).await?;
+        let early = client.into_early_bytes();
         attach(&self.worker, &self.entry, &self.client, held, &forward).await?;
-        self.relay([Vec::new(), Vec::new()]).await
+        self.relay(early, Vec::new()).await
     }
 
     async fn serve_requests(
@@ -128,7 +131,8 @@ impl Session {
                 let Upgraded { held, buffered, by } = *upgraded;
                 (self.requests, self.upgraded_by) = (None, by);
                 *self.resources.held_mut() = held;
-                self.relay(buffered).await
+                let [by_client, by_server] = buffered;
+                self.relay(by_client.into(), by_server).await
             }
         }
     }
@@ -190,7 +194,12 @@ impl Session {
         };
         // When this node stops serving, the kernel still delivers a complete upload.
         let node_stops = matches!(reason, CloseReason::LeaseEnded | CloseReason::Shutdown);
-        if !node_stops || !is_draining(server.handle().send_queue()) {
+        // A busy server may not have read the job that it has acknowledged, and a reset would discard it.
+        let is_overdue = matches!(
+            reason,
+            CloseReason::ServerTimeout | CloseReason::ClientTimeout
+        ) && self.entry.timers().is_half_closed(Side::Server);
+        if !is_overdue && (!node_stops || !is_draining(server.handle().send_queue())) {
             server.reset_on_close();
         }
     }
@@ -198,12 +207,21 @@ impl Session {
     /// Relays the buffered bytes and then the rest of the session.
     async fn relay(
         &mut self,
-        buffered: [Vec<u8>; 2],
+        by_client: EarlyBytes,
+        by_server: Vec<u8>,
     ) -> Result<(CloseReason, CloseMode), CloseReason> {
         // No other reference to the client's socket remains.
         let client = Rc::get_mut(&mut self.client).ok_or(CloseReason::Internal)?;
         let (server, _) = self.resources.held_mut().connected()?;
-        Ok(relay(&self.worker, &self.entry, client, server, buffered).await)
+        Ok(relay(
+            &self.worker,
+            &self.entry,
+            client,
+            server,
+            by_client,
+            by_server,
+        )
+        .await)
     }
 
     /// Reads the PROXY header if one is expected, and applies the access rules to its client.
@@ -240,6 +258,13 @@ impl Drop for Session {
             .entry
             .cut()
             .map_or(self.outcome, |reason| (reason, CloseMode::Reset));
+        let raw_client = || (self.mode == Mode::Tcp).then(|| self.client.handle());
+        self.entry.end_document(
+            self.worker.shared(),
+            reason,
+            raw_client,
+            self.worker.coarse(),
+        );
         if self.send_error_page(reason) {
             ending = CloseMode::Close;
         }

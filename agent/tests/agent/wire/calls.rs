@@ -27,7 +27,7 @@ use crate::wire::certificates::{CLIENT, Cluster, SERVER, WITHIN, id};
 use crate::wire::clock::StoppedClock;
 use crate::wire::echo::{Echo, HEARTBEATS};
 
-const CALLS: [Call; 8] = [
+const CALLS: [Call; 9] = [
     Call::AppendEntries,
     Call::Vote,
     Call::PreVote,
@@ -36,6 +36,7 @@ const CALLS: [Call; 8] = [
     Call::Release,
     Call::CarryOver,
     Call::Jobs,
+    Call::JobList,
 ];
 
 impl Cluster {

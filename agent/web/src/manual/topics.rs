@@ -26,6 +26,7 @@ fn of_condition(kind: ConditionKind) -> &'static str {
         VipUnreachable => "docs/outages/vip-unreachable.md",
         BackendDown => "docs/outages/server-down.md",
         PortDown => "docs/outages/server-down.md",
+        JobsWaiting => "docs/reference/job-delivery.md#jobs-that-wait",
         NodeDown => "docs/outages/node-unreachable.md",
         NodeOverdue => "docs/tasks/patch-unattended.md",
         LeftOut => "docs/tasks/patch.md",

@@ -9,7 +9,7 @@ use ha_config::time_text::{self, TimeZone};
 use ha_core::base::network::{Network, address_and_prefix, typed_client};
 use ha_os::dns;
 use ha_proto::control::{
-    DevicesRequest, JournalRequest, SessionsRequest, StatusRequest, WhereisRequest,
+    DevicesRequest, JournalRequest, SessionsRequest, StatusReply, StatusRequest, WhereisRequest,
 };
 use http::StatusCode;
 use std::net::IpAddr;
@@ -23,6 +23,9 @@ pub async fn show(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
     let frame = request.caller.frame("Clients", "/clients");
     let status = request.caller.client().status(StatusRequest {}).await;
     let status = status.map(tonic::Response::into_inner).unwrap_or_default();
+    if !request.form.get("cut").is_empty() {
+        return show_cut_jobs(request, &status).await;
+    }
     // A search still finds the history of earlier frontends.
     if request.form.get("client").is_empty() && status.failover_only {
         let page = view::clients_of_active_server(frame, &status);
@@ -55,6 +58,23 @@ pub async fn show(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
         search.as_ref(),
         request.host.wall().0,
     );
+    Ok(response::page(StatusCode::OK, page))
+}
+
+async fn show_cut_jobs(
+    request: &PageRequest<'_>,
+    status: &StatusReply,
+) -> Result<HttpResponse, Status> {
+    let query = JournalRequest {
+        cut: true,
+        ..JournalRequest::default()
+    };
+    let found = match request.caller.client().journal(query).await {
+        Err(error) if error.code() == Code::Unauthenticated => return Err(error),
+        found => found.map(|reply| reply.into_inner().cut_jobs),
+    };
+    let frame = request.caller.frame("Cut jobs", "/clients");
+    let page = view::cut_jobs(frame, status, found.as_deref().map_err(Status::message));
     Ok(response::page(StatusCode::OK, page))
 }
 

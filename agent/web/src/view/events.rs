@@ -148,6 +148,7 @@ pub fn event_row(event: &EventRecord, reports: Option<&[Failover]>, now_ms: u64)
             div.what {
                 (with_original(event_text(event), "Technical details", &event.text))
                 (failover::report(event, reports))
+                (super::cut_jobs::link(event))
                 @if !event.by.is_empty() { span.line.quiet { "User: " (printable(&event.by)) } }
             }
             span.quiet.ago { (age(event.at_ms, now_ms)) " ago" }

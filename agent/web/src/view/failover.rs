@@ -34,7 +34,7 @@ fn timeline(f: &Failover) -> Markup {
     };
     html! {
         details.course {
-            summary { (gap) @if let Some(n) = f.sessions_lost { ", " (count(n.into(), "session")) " lost" } }
+            summary { (gap) @if let Some(n) = f.sessions_lost { ", " (count(n.into(), "session")) " lost" } @if f.jobs_cut > 0 { ", " (count(f.jobs_cut.into(), "job")) " cut" } }
             table { tbody { @for line in &f.lines { tr {
                 td.quiet { (line.after_ms) " ms" }
                 td { b { (line.node) } " " (prose(&line.text)) }

@@ -8,9 +8,14 @@ use serde_json::json;
 use super::local;
 use crate::commands::Context;
 use crate::exit::{Exit, Failure};
+use crate::output::note;
 
 pub(super) async fn prepare(ctx: &Context) -> Result<Exit, Failure> {
-    let reply = local::agent(ctx)?.prepare_shutdown(false).await?;
+    let agent = local::agent(ctx)?;
+    if ctx.is_for_person() {
+        note("waiting up to five minutes for the open jobs");
+    }
+    let reply = agent.prepare_shutdown(false).await?;
     let node = &reply.node;
     if ctx.out.is_json() {
         ctx.out
@@ -30,8 +35,14 @@ pub(super) async fn prepare(ctx: &Context) -> Result<Exit, Failure> {
             let message = format!("{node} still has open jobs, which a restart would interrupt");
             Err(Failure::new(Exit::Deadline, message).remedy(next))
         }
+        "unknown" => {
+            let message = format!(
+                "{node} may still have open jobs, because the node that forwards them does not answer"
+            );
+            Err(Failure::new(Exit::Deadline, message).remedy(next))
+        }
         "no-quorum" => {
-            let message = format!("nothing was done, because {node} has no quorum");
+            let message = format!("{node} may get new jobs, because it has no quorum");
             Err(Failure::new(Exit::Refused, message).remedy("run `ha-cli status` to see the cause"))
         }
         "cancelled" => {

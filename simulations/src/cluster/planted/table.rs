@@ -99,6 +99,18 @@ pub const ALL: &[Bug] = &[
         &["job"],
     ),
     bug(
+        "keeps-idle-connections",
+        Planted::KeepsIdleConnections,
+        Theme::Site,
+        &["job"],
+    ),
+    bug(
+        "hides-cut-jobs",
+        Planted::HidesCutJobs,
+        Theme::Site,
+        &["job"],
+    ),
+    bug(
         "shutdown-unannounced",
         Planted::ShutdownUnannounced,
         Theme::Site,

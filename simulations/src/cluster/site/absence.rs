@@ -54,14 +54,12 @@ pub(super) async fn stop_agent(site: &Site, node: usize, began_at: u64) {
         let stopping = agent.clone();
         let stop = scheduler::spawn_on(node, async move {
             let consensus = &agent.consensus;
-            let deadline = consensus.stop_deadline(Duration::from_millis(cuts::STOP_WAIT));
             consensus
-                .serve_open_jobs(&agent.driver, deadline, || {})
+                .begin_stop(Duration::from_millis(cuts::STOP_WAIT))
                 .await;
+            consensus.serve_open_jobs(&agent.driver, || {}).await;
             let has_handed_over = agent.hand_over().await;
-            agent
-                .finish_jobs(deadline.saturating_since(running.clock.now()))
-                .await;
+            agent.finish_jobs(|| {}).await;
             has_handed_over
         });
         if matches!(stop.await, Ok(true)) {
@@ -69,10 +67,10 @@ pub(super) async fn stop_agent(site: &Site, node: usize, began_at: u64) {
             world_ms(300).await;
         }
         cuts::on_clean_stop(site, node, began_at);
-        if stopping.consensus.carry_over().former_owner.is_finishing() {
-            scheduler::spawn_on(node, async move { stopping.stop_finishing().await })
-                .await
-                .ok();
-        }
+        let last_steps = async move {
+            stopping.stop_finishing().await;
+            stopping.consensus.flush_cut_jobs().await;
+        };
+        scheduler::spawn_on(node, last_steps).await.ok();
     }
 }

@@ -7,7 +7,7 @@ use super::host::Handover;
 use super::machines::{Machine, Trouble};
 use super::proxy::{self, Reset, Route};
 use super::{Site, TICK, excuses, now};
-use crate::cluster::scheduler::{clock_of, wall_behind, world_ms};
+use crate::cluster::scheduler::{clock_of, world_ms};
 use ha_core::base::time::Instant;
 use ha_core::base::units::millis;
 
@@ -15,10 +15,26 @@ use ha_core::base::units::millis;
 pub(super) const LONGEST_FREEZE: u64 = 10_000;
 /// An owner that regains the VIP within this time must have kept its sessions.
 const LONGEST_PAUSE: u64 = 15_000;
-/// An accepted job waits this long for a server.
-pub(super) const JOB_WAIT: u64 = 60_000;
-/// A clean stop waits this long for the jobs.
-pub(super) const STOP_WAIT: u64 = 60_000;
+/// A clean stop waits this long for the jobs that keep moving.
+pub(super) const STOP_WAIT: u64 = 300_000;
+/// The same for a machine that is alone, and for a job that has stalled.
+const SHORT_STOP_WAIT: u64 = 60_000;
+
+/// Whether the stop of `node`, which began at that time, has given its jobs all their time.
+pub(super) fn has_waited(site: &Site, node: usize, began_at: u64) -> bool {
+    let is_troubled = |other| site.machine(other, |m| m.troubles_since(began_at).next().is_some());
+    let has_stalled = site.machine(node, |m| {
+        let mut troubles = m.troubles_since(began_at);
+        troubles.any(|e| !matches!(e.trouble, Trouble::Restarting | Trouble::ShuttingDown))
+    });
+    let is_short = has_stalled
+        || site
+            .nodes()
+            .any(|other| other != node && is_troubled(other));
+    let limit = if is_short { SHORT_STOP_WAIT } else { STOP_WAIT };
+    // The node's clock may be fast.
+    now() + MARGIN + limit / 100 >= began_at + limit
+}
 
 pub(super) fn on_reset(site: &Site, activity: Activity, reset: Reset) {
     let is_job = activity.habit.is_job();
@@ -35,9 +51,12 @@ pub(super) fn on_reset(site: &Site, activity: Activity, reset: Reset) {
         Reset::LeaseEnded { owner, handover } if is_job => {
             check_lost_lease(site, activity, owner, handover)
         }
-        Reset::NoServer { accepted_at } if is_job => check_dropped_job(site, activity, accepted_at),
+        Reset::Emptied(route) => check_closed_session(site, activity, route),
+        Reset::NoServer if is_job => site.violate(format!(
+            "job: the VIP accepted a job of {activity} and gave it to no server"
+        )),
         // A server resets a session only after its application or its machine has failed.
-        Reset::ByServer | Reset::LeaseEnded { .. } | Reset::NoServer { .. } => {}
+        Reset::ByServer | Reset::LeaseEnded { .. } | Reset::NoServer => {}
     }
 }
 
@@ -89,15 +108,33 @@ fn check_purged_job(site: &Site, activity: Activity, route: Route) {
     if site.setup.demands_purge() {
         return check_purged_session(site, route);
     }
-    let is_drained = site.machine(route.node, |m| m.has(Trouble::TakenOut));
-    let is_early = is_drained && deciders(site, route.owner).any(|node| wall_behind(node) < 0);
-    site.violate_unless(
-        is_early.then_some(excuses::EARLY_DEADLINE),
-        format!(
-            "job: the proxy cut a job of {activity}, which node-{} would have taken",
-            route.node
-        ),
-    );
+    site.violate(format!(
+        "job: the proxy cut a job of {activity}, which node-{} would have taken",
+        route.node
+    ));
+}
+
+/// Only the emptying of its server or its node closes a session, and never under a job.
+fn check_closed_session(site: &Site, activity: Activity, route: Route) {
+    site.count("idle sessions closed", 1);
+    let is_emptied = |node| {
+        site.machine(node, |m| {
+            let mut troubles = m.troubles_since(now().saturating_sub(site.setup.aftermath()));
+            troubles.any(|e| {
+                matches!(
+                    e.trouble,
+                    Trouble::Restarting | Trouble::ShuttingDown | Trouble::TakenOut
+                )
+            })
+        })
+    };
+    if route.habit.is_job() || is_answered_light_job(site, route) {
+        site.violate(format!("job: a job of {activity} was closed as idle"));
+    } else if !is_emptied(route.node) && !is_emptied(route.owner) {
+        site.violate(format!(
+            "affinity: {activity} was closed, although nothing is being emptied"
+        ));
+    }
 }
 
 /// A machine keeps its sessions while it has no trouble, or only a brief one.
@@ -183,16 +220,16 @@ fn check_carried_job(site: &Site, former: usize, handover: Handover, what: Strin
     let age = |at: Instant| millis(Instant(clock_of(former)) - at);
     let has_asked = age(handover.asked_at) < LONGEST_PAUSE;
     let had_no_owner = has_asked && age(handover.heard_at) >= LONGEST_PAUSE;
-    let has_waited = site.machine(former, |m| {
-        m.troubles_since(now())
-            .any(|e| e.trouble == Trouble::ShuttingDown && e.length() + MARGIN >= STOP_WAIT)
+    let stops_since = site.machine(former, |m| {
+        let stop = m
+            .troubles_since(now())
+            .find(|e| e.trouble == Trouble::ShuttingDown);
+        stop.map(|e| e.began_at)
     });
-    if is_due || has_waited || was_silent || had_no_owner {
-        return;
+    let has_waited = stops_since.is_some_and(|at| has_waited(site, former, at));
+    if !(is_due || has_waited || was_silent || had_no_owner) {
+        site.violate(what);
     }
-    let is_early =
-        drained_for.is_some() && deciders(site, former).any(|node| wall_behind(node) < 0);
-    site.violate_unless(is_early.then_some(excuses::EARLY_DEADLINE), what);
 }
 
 /// The machine is about to go off, which would excuse the loss of any job.
@@ -202,8 +239,7 @@ pub(super) fn on_clean_stop(site: &Site, node: usize, began_at: u64) {
     let has_job = open
         .into_iter()
         .any(|r| r.owner == node && (r.habit.is_job() || is_answered_light_job(site, r)));
-    // The node's clock may be fast.
-    if is_finishing && has_job && now() + MARGIN < began_at + STOP_WAIT {
+    if is_finishing && has_job && !has_waited(site, node, began_at) {
         site.violate(format!(
             "job: node-{node} stopped before its jobs had ended"
         ));
@@ -243,16 +279,6 @@ pub(super) fn on_accepted(site: &Site, activity: Activity, port: u16) {
     if site.nodes().all(|node| site.machine(node, is_known_dead)) {
         site.violate(format!(
             "job: the VIP accepted {activity} although no server listens"
-        ));
-    }
-}
-
-/// The rule on waits judges whether a server could have taken the job meanwhile.
-fn check_dropped_job(site: &Site, activity: Activity, accepted_at: u64) {
-    // The owner's clock may be fast.
-    if now() + MARGIN < accepted_at + JOB_WAIT {
-        site.violate(format!(
-            "job: the VIP accepted a job of {activity} and gave it to no server"
         ));
     }
 }

@@ -2,7 +2,7 @@
 
 use super::session::Session;
 use super::waits::{self, Target};
-use super::{Site, TICK, affinity, cuts, excuses, now, proxy};
+use super::{Site, TICK, affinity, cuts, excuses, kept, naming, now, proxy};
 use crate::cluster::planted::Planted;
 use crate::cluster::scheduler::world_ms;
 use crate::controllers::rng::Rng;
@@ -106,8 +106,10 @@ pub(super) async fn start(site: Site) {
         }
         world_ms(TICK).await;
     }
+    let visitors = residents + kept::terminals(&site);
+    (residents..visitors).for_each(|terminal| begin(terminal, Habit::Holds));
     let mut rng = Rng::new(site.setup.seed);
-    for device in residents.. {
+    for device in visitors.. {
         world_ms(rng.within(5000, 15_000)).await;
         begin(device, Habit::Visits);
     }
@@ -162,6 +164,7 @@ async fn live(site: Site, activity: Activity) {
 }
 
 /// Why a device has to connect again.
+#[derive(Clone, Copy)]
 pub(super) enum Failure {
     Reset(proxy::Reset),
     /// The VIP is down, the application is not ready, or the device has given up.
@@ -184,11 +187,24 @@ async fn transfer(
         site.with(|m| m.waits.excuse(activity, excuses::COLD_SERVER, now()));
         return Err(Failure::Unanswered);
     }
+    let is_resident = activity.device < KINDS.len() * site.universe.size();
     let mut done = 0;
     let mut answered_at = now();
     while now() - answered_at < activity.habit.patience() {
+        let habit = kept::habit_at(site, activity, is_resident, now());
+        // A PC connects again before it prints, if its connection was closed.
+        if !session.entry().is_closed() {
+            session.behave_as(habit);
+        }
         if let Some(reset) = session.poll() {
+            let habit = session.route.habit;
+            naming::on_lost(site, session.entry(), activity.device, habit, reset);
             cuts::check_light_job(site, activity, route, reset);
+            if habit.is_job() && habit != activity.habit {
+                site.violate(format!(
+                    "job: a patch night cut a job of {activity} on its kept connection"
+                ));
+            }
             return Err(Failure::Reset(reset));
         }
         let is_connected = session.is_connected();
@@ -197,6 +213,7 @@ async fn transfer(
         if is_connected && !is_hung && !site.machine(route.node, |m| m.is_stalled()) {
             site.with(|m| m.waits.on_served(activity));
             if done >= lasts {
+                naming::on_arrived(site, session.entry(), activity.device, activity.habit);
                 return Ok(());
             }
             done += TICK;

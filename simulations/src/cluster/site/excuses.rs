@@ -30,7 +30,6 @@ macro_rules! excuses {
 }
 
 excuses! {
-    EARLY_DEADLINE 1 "KNOWN FAULT: a clock that steps ahead ends a drain early",
     LATE_REPORT 1 "KNOWN FAULT: a new VIP owner counts the age of a failure from its takeover",
     SILENT_RETRIES 1 "KNOWN FAULT: a former owner retries a silent server",
     UNRECORDED_ISOLATION 1 "exception: the last running node records no outage when it is cut off",
@@ -46,6 +45,7 @@ excuses! {
     SURVIVOR_RESTART 1 "exception: a survivor that restarts loses its sticky sessions",
     LATE_MERGE 1 "exception: the sticky sessions of a cut-off survivor arrive late",
     LOST_OWNER 1 "exception: the VIP owner fails before it has reported a failing service",
+    UNLISTED_JOB 5 "exception: the last list of a failed node lacks a job, or is lost with a second node",
     UNSTORED_ALERT 1 "exception: a cluster that cannot write sends no alert",
     UNSTORED_MOVE 1 "exception: a full disk or a lost quorum loses a sticky session",
 }

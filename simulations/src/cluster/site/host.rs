@@ -12,17 +12,21 @@ use ha_core::base::time::Instant;
 use ha_core::control::carry_over::{
     CarriedSession, Connections, FINISH_MAX, PERMIT, PassedConnections, Remainder, SessionOrder,
 };
+use ha_core::control::cut_jobs::Job;
+use ha_core::control::emptying::{OpenSession, Path, SessionState};
 use ha_core::control::tickle::ClientConnection;
+use ha_core::routing::close::CloseReason;
 use ha_core::routing::connects::{Connect, ConnectFilter};
 use ha_core::routing::gate::Gate;
-use ha_core::routing::jobs::Occasion;
+use ha_core::routing::jobs::{BULK_BYTES, Occasion};
 use ha_core::routing::replies::ReplyFilter;
 use ha_core::routing::trials::Trials;
 use ha_core::routing::view::Routes;
+use ha_core::state::cut_jobs::JobId;
 use ha_core::state::direct::Mac;
 use ha_node::environment::CarryOverHost;
 use ha_node::environment::ReleaseReason;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -41,6 +45,12 @@ pub struct Host {
 struct State {
     own: BTreeMap<ClientConnection, CarriedSession>,
     accepted_at: BTreeMap<ClientConnection, Instant>,
+    /// The sessions whose client awaits a reply, and the idle ones that the agent has closed.
+    unanswered: BTreeSet<ClientConnection>,
+    closed: BTreeSet<ClientConnection>,
+    /// The unfinished documents, and those whose session has ended.
+    documents: BTreeMap<ClientConnection, Job>,
+    ended: Vec<(Job, CloseReason)>,
     /// Until when a stop wants to know which sessions are jobs.
     reviews_until: Instant,
     orders: BTreeMap<ClientConnection, SessionOrder>,
@@ -50,6 +60,22 @@ struct State {
     withhold_until: Option<Instant>,
     handover: Option<Handover>,
     connects: BTreeMap<ServerId, ConnectFilter>,
+}
+
+impl State {
+    fn state_of(&self, connection: &ClientConnection) -> SessionState {
+        if self
+            .own
+            .get(connection)
+            .is_none_or(|session| session.is_job)
+        {
+            SessionState::Job
+        } else if self.unanswered.contains(connection) {
+            SessionState::Unanswered
+        } else {
+            SessionState::Idle
+        }
+    }
 }
 
 /// A handover after which the node has not regained the VIP. Each `Instant` is on its own clock.
@@ -127,18 +153,50 @@ impl Host {
         Vec::from_iter(state.passed.values().filter_map(|c| c.session?.server))
     }
 
-    /// The server of each job that has lasted for `min_age`.
-    pub fn jobs(&self, min_age: Duration) -> Vec<Option<ServerId>> {
+    pub fn open_sessions(&self) -> Vec<OpenSession> {
         let mut state = lock(&self.state);
         state.reviews_until = self.clock() + Duration::from_secs(5);
-        let mut servers = Vec::new();
-        for (connection, session) in &state.own {
-            let is_old = state.accepted_at[connection] + min_age <= self.clock();
-            if session.is_job && is_old && self.planted != Planted::ShutdownCutsJobs {
-                servers.push(session.server);
+        let sessions = state
+            .own
+            .iter()
+            .filter(|_| self.planted != Planted::ShutdownCutsJobs);
+        let open = sessions.map(|(connection, session)| OpenSession {
+            connection: *connection,
+            path: Path::Proxy,
+            server: session.server,
+            began: Some(state.accepted_at[connection]),
+            state: state.state_of(connection),
+            bytes_in: session.bytes_in,
+            progress: session.bytes_in,
+        });
+        open.collect()
+    }
+
+    pub fn close_idle(&self, connections: &BTreeSet<ClientConnection>) {
+        let mut state = lock(&self.state);
+        for connection in connections {
+            if state.state_of(connection) != SessionState::Idle {
+                continue;
+            }
+            if self.planted == Planted::KeepsIdleConnections {
+                state.unanswered.insert(*connection);
+            } else {
+                state.closed.insert(*connection);
             }
         }
-        servers
+    }
+
+    pub fn running_jobs(&self) -> Vec<Job> {
+        let state = lock(&self.state);
+        let jobs = state.documents.values().copied();
+        jobs.filter(|_| self.planted != Planted::HidesCutJobs)
+            .collect()
+    }
+
+    pub fn take_ended_jobs(&self) -> Vec<(Job, CloseReason)> {
+        let mut ended = std::mem::take(&mut lock(&self.state).ended);
+        ended.retain(|_| self.planted != Planted::HidesCutJobs);
+        ended
     }
 
     /// Why the proxy finds out which sessions are jobs, if it does.
@@ -289,6 +347,9 @@ impl CarryOverHost for Host {
 /// Keeps a connection in its proxy's table, from the accept until this is dropped.
 pub(super) struct Entry {
     pub host: Arc<Host>,
+    pub id: JobId,
+    /// In world time.
+    pub accepted_at: u64,
     connection: ClientConnection,
 }
 
@@ -308,7 +369,59 @@ impl Entry {
         lock(&host.state)
             .accepted_at
             .insert(connection, host.clock());
-        Entry { host, connection }
+        let id = JobId {
+            started: session.started,
+            session: connection.client.port().into(),
+        };
+        Entry {
+            host,
+            id,
+            accepted_at: now(),
+            connection,
+        }
+    }
+
+    pub fn has_document(&self) -> bool {
+        lock(&self.host.state)
+            .documents
+            .contains_key(&self.connection)
+    }
+
+    /// Lists the session's document, or removes it once it is delivered.
+    pub fn set_document(&self, is_unfinished: bool, server: Option<ServerId>) {
+        let documents = &mut lock(&self.host.state).documents;
+        if !is_unfinished {
+            documents.remove(&self.connection);
+            return;
+        }
+        let job = Job {
+            id: self.id,
+            client: self.connection.client.ip(),
+            local: self.connection.vip,
+            server,
+            bytes: BULK_BYTES.into(),
+        };
+        documents.insert(self.connection, job);
+    }
+
+    pub fn end_document(&self, reason: CloseReason) {
+        let mut state = lock(&self.host.state);
+        if let Some(job) = state.documents.remove(&self.connection) {
+            state.ended.push((job, reason));
+        }
+    }
+
+    pub fn set_unanswered(&self, is_unanswered: bool) {
+        let unanswered = &mut lock(&self.host.state).unanswered;
+        if is_unanswered {
+            unanswered.insert(self.connection);
+        } else if self.host.planted != Planted::KeepsIdleConnections {
+            unanswered.remove(&self.connection);
+        }
+    }
+
+    pub fn is_closed(&self) -> bool {
+        lock(&self.host.state).closed.contains(&self.connection)
     }
 
     pub fn update(&self, change: impl FnOnce(&mut CarriedSession)) {
@@ -328,5 +441,8 @@ impl Drop for Entry {
         state.own.remove(&self.connection);
         state.accepted_at.remove(&self.connection);
         state.orders.remove(&self.connection);
+        state.unanswered.remove(&self.connection);
+        state.closed.remove(&self.connection);
+        state.documents.remove(&self.connection);
     }
 }

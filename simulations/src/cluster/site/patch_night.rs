@@ -5,7 +5,8 @@ use super::bounds::MARGIN;
 use super::calendar::{SiteEvent, on_all, reboot, until};
 use super::cuts::{self, STOP_WAIT};
 use super::machines::Trouble;
-use super::{Site, now};
+use super::proxy::Route;
+use super::{Site, TICK, now};
 use crate::cluster::scheduler::{self, world_ms};
 use ha_core::control::conditions::ConditionKind;
 use ha_core::model::Severity;
@@ -15,6 +16,8 @@ use std::time::Duration;
 
 /// The time that a stop needs beyond its wait for jobs, for the voters and the handover.
 const LAST_STEPS: u64 = 10_000;
+/// A kept connection counts as idle within this time after its job, and a young poller within 60 s.
+const IDLE_WITHIN: u64 = 65_000;
 
 pub(super) async fn play(site: &Site, event: SiteEvent, nodes: Vec<usize>) {
     let earlier_events = site
@@ -74,7 +77,11 @@ async fn shut_down(site: &Site, node: usize, is_alone: bool) {
     if let Some(agent) = site.universe.running(node) {
         let limit = Duration::from_millis(STOP_WAIT);
         let prepare = async move { agent.consensus.prepare_shutdown(&agent.driver, limit).await };
-        let result = scheduler::spawn_on(node, prepare).await.ok();
+        let result = tokio::select! {
+            biased;
+            result = scheduler::spawn_on(node, prepare) => result.ok(),
+            () = watch_delay(site, node), if is_alone => None,
+        };
         if is_alone {
             check_jobs(site, node, began_at);
         }
@@ -111,9 +118,27 @@ async fn shut_down(site: &Site, node: usize, is_alone: bool) {
     site.end(node, Trouble::Restarting);
 }
 
+/// Completes with a violation if a shutdown goes on although it has had no job for a long time.
+async fn watch_delay(site: &Site, node: usize) {
+    let mut job_at = now();
+    while now() < job_at + IDLE_WITHIN {
+        world_ms(TICK).await;
+        let is_awaited = |route: &Route| {
+            let is_job = route.habit.is_job() || route.habit.is_light_job();
+            is_job && (route.node == node || route.owner == node)
+        };
+        if site.with(|m| m.sessions.open.values().any(is_awaited)) {
+            job_at = now();
+        }
+    }
+    site.violate(format!(
+        "liveness: polls hold up the shutdown of node-{node}"
+    ));
+}
+
 /// The application may stop now. Only an old job that has had the whole wait may still be there.
 fn check_jobs(site: &Site, node: usize, began_at: u64) {
-    let has_waited = now() + MARGIN >= began_at + STOP_WAIT;
+    let has_waited = cuts::has_waited(site, node, began_at);
     for route in site.with(|m| Vec::from_iter(m.sessions.open.values().copied())) {
         let is_job = route.habit.is_job() || cuts::is_answered_light_job(site, route);
         let is_new = route.opened_at > began_at + MARGIN;

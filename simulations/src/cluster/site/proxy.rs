@@ -1,12 +1,11 @@
 //! Executes the product's dispatch as the proxy does, and keeps the open sessions.
 
-use super::bounds::Cause;
 use super::devices::{Activity, Failure, Habit};
 use super::host::{Entry, Handover, Host, Verdict};
 use super::machines::Trouble;
 use super::session::Session;
 use super::waits::{self, Target};
-use super::{Site, TICK, cuts, excuses, former_owner, now, tamper};
+use super::{Site, TICK, cuts, excuses, former_owner, naming, now, tamper};
 use crate::cluster::machine::Running;
 use crate::cluster::planted::Planted;
 use crate::cluster::scheduler::{self, world_ms};
@@ -81,9 +80,9 @@ pub(super) enum Reset {
         handover: Option<Handover>,
     },
     /// The dispatch gave up.
-    NoServer {
-        accepted_at: u64,
-    },
+    NoServer,
+    /// The proxy closed it as idle, because its server or its node is being emptied.
+    Emptied(Route),
     /// The proxy ended it because of its server's state or its device's move.
     ByProxy(Route),
     ByServer,
@@ -167,6 +166,7 @@ pub(super) async fn open(
         backend,
     };
     let accepted_at = now();
+    accepted.entry.set_document(activity.habit.is_job(), None);
     let mut dispatch = scheduler::spawn_on(owner, accepted.clone().dispatch());
     let failure = loop {
         let found = tokio::time::timeout(Duration::from_millis(TICK), &mut dispatch).await;
@@ -174,18 +174,27 @@ pub(super) async fn open(
             break Failure::Reset(reset);
         }
         if let Ok(found) = found {
-            let session = found
-                .ok()
-                .flatten()
-                .and_then(|forward| accepted.attach(forward));
-            return session.ok_or(Failure::Reset(Reset::NoServer { accepted_at }));
+            let forward = found.ok().flatten();
+            match forward.and_then(|forward| accepted.clone().attach(forward)) {
+                Some(session) => return Ok(session),
+                None => break Failure::Reset(Reset::NoServer),
+            }
         }
-        accepted.excuse_stranded_job(accepted_at);
+        accepted.excuse_stranded_job();
         if activity.habit == Habit::GivesUp && now() - accepted_at >= activity.habit.patience() {
             break Failure::Unanswered;
         }
     };
     dispatch.abort();
+    if let Failure::Reset(reset) = failure {
+        naming::on_lost(
+            site,
+            &accepted.entry,
+            activity.device,
+            activity.habit,
+            reset,
+        );
+    }
     Err(failure)
 }
 
@@ -207,16 +216,13 @@ impl Accepted {
     }
 
     /// A job without a server cannot follow the VIP, and a reset could lose it.
-    fn excuse_stranded_job(&self, accepted_at: u64) {
+    fn excuse_stranded_job(&self) {
         let site = &self.site;
         let is_stranded = self.activity.habit.is_job()
             && self.entry.host.gate.is_finishing()
             && site.machine(self.owner, |m| m.has(Trouble::NoSourcePorts));
         if is_stranded {
-            // One round of retries precedes the job's wait, and another can outlast it.
-            let retries = site.setup.bound(Cause::ClosedPort);
-            let until = now().min(accepted_at + cuts::JOB_WAIT + 2 * retries);
-            site.with(|m| m.waits.excuse(self.activity, excuses::STRANDED_JOB, until));
+            site.with(|m| m.waits.excuse(self.activity, excuses::STRANDED_JOB, now()));
         }
     }
 

@@ -1,6 +1,7 @@
 //! An established session, to which the model applies the product's rules as the proxy does.
 
 use super::devices::Habit;
+use super::host::Entry;
 use super::machines::Trouble;
 use super::proxy::{Accepted, Reset, Route};
 use super::{now, waits};
@@ -107,11 +108,15 @@ impl Session {
         if scheduler::is_paused(route.owner) {
             return None;
         }
+        if self.accepted.entry.is_closed() {
+            return Some(Reset::Emptied(route));
+        }
         let clock = Instant(scheduler::clock_of(route.owner));
         let view = self.accepted.view();
         let seen = self.send(clock);
         self.report_sign(clock, &view, seen);
         self.watch_reply(seen);
+        self.follow_document(clock, seen);
         let resets = self
             .accepted
             .site
@@ -126,6 +131,32 @@ impl Session {
         self.review(clock, seen);
         self.refresh_sticky_session(clock, &view);
         None
+    }
+
+    pub fn entry(&self) -> &Entry {
+        &self.accepted.entry
+    }
+
+    /// Lets a device that keeps its connection begin or end a job or a poll.
+    pub fn behave_as(&mut self, habit: Habit) {
+        if std::mem::replace(&mut self.route.habit, habit) == habit {
+            return;
+        }
+        self.accepted
+            .site
+            .with(|m| m.sessions.open.insert(self.id, self.route));
+        // The proxy takes a session for a job from its next byte.
+        self.accepted.entry.update(|session| session.is_job = true);
+        self.answered_at = now();
+    }
+
+    /// A paused session keeps what it had.
+    fn follow_document(&self, clock: Instant, seen: SessionEvidence) {
+        let entry = &self.accepted.entry;
+        if entry.host.gate.carries_sessions(clock) {
+            let is_unfinished = seen.is_unfinished(entry.has_document());
+            entry.set_document(is_unfinished, Some(self.route.server));
+        }
     }
 
     pub const fn is_trial(&self) -> bool {
@@ -182,7 +213,7 @@ impl Session {
 
     /// Returns what the proxy's sockets show afterwards.
     fn send(&mut self, clock: Instant) -> SessionEvidence {
-        let bytes = match self.accepted.activity.habit {
+        let bytes = match self.route.habit {
             Habit::Holds => 0,
             habit if habit.is_job() => JOB_BYTES,
             _ => REQUEST_BYTES,
@@ -235,7 +266,7 @@ impl Session {
     /// An idle connection and a closed window cause too few packets to count.
     fn report_sign(&self, clock: Instant, view: &View, seen: SessionEvidence) {
         let server = self.route.server;
-        let is_acknowledged = self.accepted.activity.habit != Habit::Holds && seen.held_bytes == 0;
+        let is_acknowledged = self.route.habit != Habit::Holds && seen.held_bytes == 0;
         if is_acknowledged
             && view
                 .routes
@@ -259,6 +290,7 @@ impl Session {
         let watch = self.progress.get_or_insert_default();
         let is_job = watch.review(clock, occasion, &seen) != Ruling::NoJob;
         entry.update(|session| session.is_job = is_job);
+        entry.set_unanswered(seen.unanswered_for.is_some());
     }
 
     /// Applies `on_down`, maintenance and the end of a drain.

@@ -41,9 +41,10 @@ pub(super) const fn scenario(planted: Planted) -> Option<(&'static str, SiteEven
             ("custom", SiteEvent::PatchDay)
         }
         Planted::IdleBetweenBlocks => ("custom", SiteEvent::AbsenceWithStop),
-        Planted::ShutdownCutsJobs | Planted::ShutdownUnannounced => {
-            ("custom", SiteEvent::PatchNight)
-        }
+        Planted::ShutdownCutsJobs
+        | Planted::ShutdownUnannounced
+        | Planted::KeepsIdleConnections => ("custom", SiteEvent::PatchNight),
+        Planted::HidesCutJobs => ("custom", SiteEvent::AbsenceWithCrash),
         Planted::PauseResetsJobs => ("custom", SiteEvent::Backup),
         Planted::OverlooksHang | Planted::InventsHang => {
             ("blueprint-tracker", SiteEvent::UnseenHang)

@@ -198,6 +198,22 @@ impl<'a> Grouping<'a> {
         )
     }
 
+    pub(super) fn piled_up_jobs(&self, subject: &str, severity: Severity) -> Card {
+        let (frontend, port) = port_of_subject(subject).unwrap_or((subject, 0));
+        let service = self.status.service_name(frontend);
+        let effect = match severity {
+            Severity::Critical => "No more can wait, so the port refuses new connections.",
+            _ => {
+                "They have made no progress for five minutes, and stay in the cluster until they do."
+            }
+        };
+        words(
+            format!("Jobs are waiting on port {port} of {service}."),
+            effect,
+            "Check the printers for paper, and the application on the servers.",
+        )
+    }
+
     /// One program often has several ports, so those of one backend are one problem.
     pub(super) fn ports(&mut self) {
         let mut by_backend = BTreeMap::<&str, Vec<Symptom>>::new();

@@ -261,6 +261,7 @@ impl Grouping<'_> {
                     "Check the balancer's pool and health probe, and the firewall of {subject}."
                 ),
             ),
+            JobsWaiting => self.piled_up_jobs(subject, severity),
             NodeOverdue => words(
                 format!("{subject} is not back in service after its restart."),
                 "It began to shut down over 30 minutes ago.",

@@ -115,6 +115,11 @@ impl Finishing {
         self.has_jobs
     }
 
+    /// Whether the connections have had their hour.
+    pub fn is_overdue(&self, now: Instant) -> bool {
+        now >= self.began + FINISH_MAX
+    }
+
     /// The connections for the next list. It never gains one.
     ///
     /// A pause of this node or of the network makes a small job look idle, and delays the last
@@ -179,7 +184,7 @@ impl Finishing {
             Some(FinishEnd::Deadline)
         } else if maintenance.is_some() && !self.has_jobs && now >= self.began + LINGER {
             Some(FinishEnd::Maintenance)
-        } else if now >= self.began + FINISH_MAX && !is_draining && !self.has_jobs {
+        } else if self.is_overdue(now) && !is_draining && !self.has_jobs {
             Some(FinishEnd::TimeLimit)
         } else if now >= self.heard_at + PERMIT + PAUSE_MAX {
             Some(FinishEnd::NoOwner)

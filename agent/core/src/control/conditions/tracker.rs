@@ -250,7 +250,9 @@ impl Tracker {
             NodeDown | RedundancyLost => RESTART.max(self.failover_timeout + CONFIRMED),
             NodeIneligible | DirectFailed | ServerDown => RESTART,
             BackendDown | PortDown | HookFailed | NodeStale | DiskFault | AdapterFault
-            | BackupFailed | NodeOverdue | PacketLoss | ServerHung | VipFlapping => CONFIRMED,
+            | BackupFailed | NodeOverdue | PacketLoss | ServerHung | VipFlapping | JobsWaiting => {
+                CONFIRMED
+            }
             SegmentFault | ProbeMissing | StopPending | LeftOut => RESTART,
             ChannelFailed => RECEIVER_RESTART,
             ExtraActive => SWITCHOVER,
@@ -531,6 +533,7 @@ fn end_text(facts: &Facts, (kind, subject): &Key) -> String {
         VipUnreachable => "the virtual IPs are reachable again".to_owned(),
         BackendDown => format!("backend {subject} has a usable server again"),
         PortDown => format!("port {subject} no longer fails on every server"),
+        JobsWaiting => format!("jobs no longer pile up on port {subject}"),
         ExtraActive => "no more servers are active than expected".to_owned(),
         NodeDown => format!("{subject} is reachable again"),
         NodeIneligible => format!("{subject} can own the VIP again"),

@@ -77,16 +77,20 @@ impl<'a> Context<'a> {
 
     /// The last report of an unreachable node does not count, because nothing would withdraw it.
     pub fn refusal_evidence(&self) -> RefusalEvidence {
-        let mut closed = self.own.closed_ports.clone();
+        let full = self.own.waiting_jobs.iter().filter(|(_, w)| w.is_full);
+        let mut evidence = RefusalEvidence {
+            closed: self.own.closed_ports.clone(),
+            absent: self.own.absent_ports.clone(),
+            full: full.map(|(local, _)| *local).collect(),
+            lacks_sockets: self.own.lacks_sockets,
+        };
         for (node, report) in &self.term.reports {
             if !self.unreachable.contains(node) && self.facts.members.contains_key(node) {
-                closed.extend(report.closed_ports.clone());
+                evidence.closed.extend(report.closed_ports.clone());
+                evidence.absent.extend(report.absent_ports.clone());
             }
         }
-        RefusalEvidence {
-            closed,
-            lacks_sockets: self.own.lacks_sockets,
-        }
+        evidence
     }
 
     /// Unlike the field `unreachable`, this includes the effect of the current event.

@@ -6,6 +6,7 @@ use crate::base::text::truncate_chars;
 use crate::base::time::{Instant, Timestamp};
 use crate::base::version::VersionRange;
 use crate::control::direct::{DirectProbeResult, DirectReport};
+use crate::control::emptying::Emptied;
 use crate::control::hooks::NodeDetails;
 use crate::control::lease::{Lease, LeaseRefusal, VoterSets};
 use crate::control::owner_probe::Polling;
@@ -17,12 +18,14 @@ use crate::control::warm_up::Warmth;
 use crate::model::TimersReport;
 use crate::model::check::{CheckResult, HealthReason};
 use crate::routing::connects::Connect;
-use crate::routing::refusal::ClosedPorts;
+use crate::routing::refusal::ServerPorts;
 use crate::routing::replies::Exchange;
+use crate::routing::waiting::WaitingJobs;
 use crate::state::Facts;
 use crate::state::trust::Credentials;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -136,7 +139,13 @@ pub struct NodeReport {
     /// Its only obstacle is that it cannot open connections. The open ones still work.
     pub lacks_sockets: bool,
     /// The forwarded ports of its servers that have lost their listener.
-    pub closed_ports: ClosedPorts,
+    pub closed_ports: ServerPorts,
+    /// The other forwarded ports that have no listener, and refuse its own connect.
+    pub absent_ports: ServerPorts,
+    /// The forwarded ports that have a listener, and are not yet in [`Facts::working_ports`].
+    pub new_ports: ServerPorts,
+    /// The jobs that wait in its proxy, by the address to which they were sent.
+    pub waiting_jobs: BTreeMap<SocketAddr, WaitingJobs>,
     /// Its `vip` mode can carry connections over a move, and its proxy and network work.
     pub can_carry_over: bool,
     /// Whether an outer balancer polls it.
@@ -225,14 +234,21 @@ impl NodeReport {
         self.details = self.details.bounded();
         self.vip_probe = self.vip_probe.bounded();
         self.direct = self.direct.bounded();
-        let mut room = FIELD_MAX;
-        self.closed_ports.retain(|_, ports| {
-            let fits = (1..=room).contains(&ports.len());
-            if fits {
-                room -= ports.len();
-            }
-            fits
-        });
+        for list in [
+            &mut self.closed_ports,
+            &mut self.absent_ports,
+            &mut self.new_ports,
+        ] {
+            let mut room = FIELD_MAX;
+            list.retain(|_, ports| {
+                let fits = (1..=room).contains(&ports.len());
+                if fits {
+                    room -= ports.len();
+                }
+                fits
+            });
+        }
+        self.waiting_jobs = self.waiting_jobs.into_iter().take(FIELD_MAX).collect();
         while self.unheard.len() > FIELD_MAX {
             self.unheard.pop_last();
         }
@@ -323,6 +339,8 @@ pub enum Event {
     Sessions(BTreeMap<ServerId, u32>),
     /// The nodes that are finishing sessions from before a move. It precedes [`Event::Sessions`].
     FormerOwners(BTreeSet<NodeId>),
+    /// What a patch, a window or a rolling restart no longer has to wait for.
+    Emptied(Emptied),
     /// The connections to the local ports have just been counted. `None`: they are unknown.
     LocalConnections(Option<u32>),
     /// A request to transfer leadership.
@@ -359,6 +377,7 @@ impl Event {
             Event::Own(_) => "own report",
             Event::Sessions(_) => "sessions",
             Event::FormerOwners(_) => "former owners",
+            Event::Emptied(_) => "emptied",
             Event::LocalConnections(_) => "local connections",
             Event::MoveLeader { .. } => "leadership transfer",
         }

@@ -5,8 +5,10 @@ use crate::base::id::NodeId;
 use crate::base::time::{Instant, Timestamp};
 use crate::model::AdminState;
 use crate::state::Facts;
+use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// A node that lags by at most this many entries is caught up.
 const LAG_MAX: u64 = 64;
@@ -19,6 +21,8 @@ pub(super) struct Inputs {
     pub wall: Timestamp,
     pub raft: RaftStatus,
     pub facts: Arc<Facts>,
+    /// When this node first saw each drain, by its timestamp.
+    drains_seen: BTreeMap<Timestamp, Instant>,
     pub own: Arc<NodeReport>,
     pub local_connections: Option<u32>,
     /// Since when this node has been unable to write.
@@ -34,11 +38,29 @@ impl Inputs {
             wall: Timestamp::default(),
             raft: RaftStatus::default(),
             facts: Arc::default(),
+            drains_seen: BTreeMap::new(),
             own: Arc::default(),
             local_connections: None,
             disk_failed_at: None,
             lacks_sockets_since: None,
         }
+    }
+
+    pub fn set_facts(&mut self, now: Instant, facts: Arc<Facts>) {
+        let before = std::mem::take(&mut self.drains_seen);
+        let records = facts.node_admin.values().chain(facts.server_admin.values());
+        for drain in records.filter(|record| record.state == AdminState::Drain) {
+            let seen_at = before.get(&drain.since).unwrap_or(&now);
+            self.drains_seen.insert(drain.since, *seen_at);
+        }
+        self.facts = facts;
+    }
+
+    /// How long the drain with this timestamp has lasted. Its deadline cuts jobs, so no wall clock
+    /// counts. An agent that has restarted counts from its start, which can only delay the deadline.
+    pub fn age_of_drain(&self, now: Instant, since: Timestamp) -> Duration {
+        let seen_at = self.drains_seen.get(&since);
+        seen_at.map_or(Duration::ZERO, |at| now.saturating_since(*at))
     }
 
     pub fn leads(&self) -> bool {

@@ -1,6 +1,7 @@
 //! The order of the leader's work: it requests the lease, owns the VIP under it, and hands over.
 
 use super::context::context_of;
+use super::maintenance::planned::must_drain;
 use super::owner::handover::Handover;
 use super::owner::{application, disks, handover_policy, successor, takeover};
 use super::{Action, Controller, DropReason, HandoverReason, NodeReport, Urgency, direct};
@@ -49,7 +50,14 @@ impl Controller {
                 .reconcile(&context_of!(self), now, actions);
             let wall = self.inputs.wall;
             let mut planned = std::mem::take(&mut self.planned);
-            planned.reconcile(now, wall, &self.inputs.facts, || self.overlay(), actions);
+            planned.reconcile(
+                now,
+                wall,
+                &self.inputs.facts,
+                || self.overlay(),
+                |plan| must_drain(&self.inputs, &self.leadership.drains, now, plan),
+                actions,
+            );
             self.planned = planned;
             self.health
                 .reconcile_timers(&self.inputs, now, wall, actions);

@@ -300,6 +300,11 @@ impl Controller {
         disks::awaits_former_owner(&context_of!(self), now, carried_job_at)
     }
 
+    /// Whether `node` leads, and this node still gets its leases.
+    pub fn follows(&self, node: NodeId, now: Instant) -> bool {
+        self.inputs.raft.leader == Some(node) && self.hears(node, now)
+    }
+
     /// Whether an agent that began to stop at `since` must keep running, so that the leader learns
     /// of the stop and the quorum outlasts it.
     pub fn delays_stop(&self, now: Instant, since: Instant) -> bool {

@@ -10,8 +10,8 @@ use crate::routing::close::CloseReason;
 use crate::routing::view::View;
 use std::time::Duration;
 
-/// How long a job waits after its retries.
-const JOB_WAIT: Duration = Duration::from_secs(60);
+/// How long a job waits for a port that opens on demand. A later listener belongs to another client.
+const ON_DEMAND_WAIT: Duration = Duration::from_secs(60);
 
 impl Dispatch {
     /// Prepares another round after [`super::Step::GiveUp`], unless the session must end. `waited`
@@ -27,13 +27,20 @@ impl Dispatch {
     ) -> Option<Duration> {
         let route = self.route.as_ref()?;
         let is_raw = self.protocol == Protocol::Tcp && route.mode == Mode::Tcp;
+        let frontend = view.routes.frontend_at(self.protocol, self.local)?;
+        let is_standing = frontend
+            .spec
+            .standing_ports()
+            .any(|p| p == self.local.port())
+            || route.backend.servers.iter().all(|s| s.port.is_some());
         let lacks_server = match reason {
-            CloseReason::NoServer | CloseReason::ConnectFailed | CloseReason::Resources => true,
+            CloseReason::NoServer | CloseReason::Resources => true,
+            CloseReason::ConnectFailed => is_standing || waited < ON_DEMAND_WAIT,
             // The jobs of an outage all reach the queue of the returning server at once.
             CloseReason::QueueFull | CloseReason::QueueTimeout => waited >= TURN_AROUND,
             _ => false,
         };
-        if !is_raw || !lacks_server || route.backend.retries == 0 || waited >= JOB_WAIT {
+        if !is_raw || !lacks_server || route.backend.retries == 0 {
             return None;
         }
         if route.backend.redispatch {

@@ -24,7 +24,7 @@ fn an_idle_session_and_a_small_request_are_reset_at_once() {
 }
 
 #[test]
-fn a_job_continues_for_35_minutes() {
+fn a_job_continues_without_a_limit() {
     let jobs: [fn(u64, &mut SessionEvidence); 4] = [
         |_, seen| seen.is_bulk_upload = true,
         |_, seen| seen.has_client_closed = true,
@@ -34,7 +34,7 @@ fn a_job_continues_for_35_minutes() {
             seen.is_backed_up = true;
         },
     ];
-    assert_eq!(jobs.map(reset_at), [Some(2100); 4]);
+    assert_eq!(jobs.map(reset_at), [None; 4]);
 }
 
 #[test]
@@ -59,7 +59,7 @@ fn only_a_lasting_silence_of_a_down_server_ends_a_job() {
     };
     assert_eq!(job(Occasion::ServerDown, |second| 27 + second), Some(1));
     assert_eq!(job(Occasion::ServerDown, |second| second), Some(13));
-    assert_eq!(job(Occasion::ServerDown, |second| second % 13), Some(2100));
+    assert_eq!(job(Occasion::ServerDown, |second| second % 13), None);
     assert_eq!(job(Occasion::ClientMoved, |second| second), None);
 }
 
@@ -197,8 +197,97 @@ fn dialogue(last: u64) -> impl Fn(u64, &mut SessionEvidence) {
 #[test]
 fn a_former_owner_waits_for_a_small_job_but_only_a_minute_for_a_poller() {
     assert_eq!(ends_at(Occasion::VipMoved, dialogue(3)), Some(5));
-    assert_eq!(ends_at(Occasion::VipMoved, dialogue(u64::MAX)), Some(60));
+    assert_eq!(ends_at(Occasion::VipMoved, dialogue(u64::MAX)), Some(58));
+    let on_permanent_connection = ends_at(Occasion::Stop, |_, seen| {
+        seen.answered_for = Some(Duration::ZERO)
+    });
+    assert_eq!(on_permanent_connection, Some(10));
     assert_eq!(reset_at(dialogue(3)), Some(0));
+}
+
+#[test]
+fn a_stop_waits_for_the_reply_to_a_document_that_lies_in_a_busy_server() {
+    let unanswered = |_, seen: &mut SessionEvidence| {
+        seen.is_upload_unanswered = true;
+        seen.unanswered_for = Some(Duration::from_secs(40));
+    };
+    assert_eq!(ends_at(Occasion::Stop, unanswered), None);
+    assert_eq!(reset_at(unanswered), Some(0));
+}
+
+#[test]
+fn a_document_is_unfinished_until_its_end_has_arrived_or_is_answered() {
+    let bulk = SessionEvidence {
+        is_bulk_upload: true,
+        ..quiet()
+    };
+    let ago = |seconds| Some(Duration::from_secs(seconds));
+    for (seen, was_unfinished, is_unfinished) in [
+        (
+            SessionEvidence {
+                unanswered_for: ago(20),
+                ..bulk
+            },
+            false,
+            true,
+        ),
+        (
+            SessionEvidence {
+                answered_for: ago(1),
+                ..bulk
+            },
+            true,
+            true,
+        ),
+        (
+            SessionEvidence {
+                answered_for: ago(2),
+                ..bulk
+            },
+            true,
+            false,
+        ),
+        (
+            SessionEvidence {
+                has_client_closed: true,
+                unanswered_for: ago(0),
+                ..bulk
+            },
+            true,
+            false,
+        ),
+        (
+            SessionEvidence {
+                has_client_closed: true,
+                held_bytes: 1,
+                ..quiet()
+            },
+            false,
+            true,
+        ),
+        (
+            SessionEvidence {
+                held_bytes: 100,
+                ..quiet()
+            },
+            true,
+            true,
+        ),
+        (
+            SessionEvidence {
+                held_bytes: 100,
+                ..quiet()
+            },
+            false,
+            false,
+        ),
+    ] {
+        assert_eq!(
+            seen.is_unfinished(was_unfinished),
+            is_unfinished,
+            "{seen:?}"
+        );
+    }
 }
 
 #[test]

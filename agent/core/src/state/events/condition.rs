@@ -19,9 +19,12 @@ pub enum ConditionKind {
     /// Critical: no server of a backend accepts new clients, or all that do have failed for 10 s. It
     /// is a warning if its clients spill over within a group, or if no frontend uses it.
     BackendDown,
-    /// Critical: a TCP port that worked has failed on every server for 10 s, although no check fails.
+    /// Critical: a TCP port that has ever worked has failed on every server for 10 s, although no check fails.
     /// The subject is `FRONTEND:PORT`.
     PortDown,
+    /// Jobs have waited for five minutes, for a server or for one that has stopped reading. It is
+    /// critical if so many wait that their port refuses connections. The subject is `FRONTEND:PORT`.
+    JobsWaiting,
     /// The leader cannot reach a node.
     NodeDown,
     /// A running node cannot own the VIPs.
@@ -85,7 +88,7 @@ pub enum ConditionKind {
 
 impl ConditionKind {
     /// The kinds whose beginning and end the [`Tracker`](crate::control::conditions::Tracker) announces.
-    pub const TRACKED: [ConditionKind; 24] = [
+    pub const TRACKED: [ConditionKind; 25] = [
         Self::QuorumLost,
         Self::VipDown,
         Self::VipUnreachable,
@@ -110,6 +113,7 @@ impl ConditionKind {
         Self::ServerHung,
         Self::PacketLoss,
         Self::VipFlapping,
+        Self::JobsWaiting,
     ];
 
     pub const fn is_cross_check(self) -> bool {
@@ -146,6 +150,7 @@ impl ConditionKind {
             Self::StopPending => ("stop-pending", "stop-settled"),
             Self::AdapterFault => ("adapter-fault", "adapter-recovered"),
             Self::PortDown => ("port-down", "port-up"),
+            Self::JobsWaiting => ("jobs-waiting", "jobs-moving"),
             Self::ExtraActive => ("extra-active", "extra-active-ended"),
             Self::ProbeMissing => ("probe-missing", "probe-resumed"),
             Self::NodeOverdue => ("node-overdue", "node-returned"),

@@ -5,6 +5,8 @@ use crate::model::{Destination, EventFilter, NotifyChannel, Severity};
 
 /// The kind of the event that reports two simultaneous VIP owners.
 pub const SPLIT_BRAIN: &str = "split-brain";
+/// The kind of the event that reports unfinished jobs.
+pub const JOBS_CUT: &str = "jobs-cut";
 
 /// The names that a channel's `events` accepts, with descriptions. Event kinds are accepted too.
 pub const EVENT_NAMES: &[(&str, &str)] = &[
@@ -118,6 +120,12 @@ pub const EVENT_NAMES: &[(&str, &str)] = &[
     ("vip-flapping", "the virtual IPs keep moving"),
     ("vip-steady", "that problem has ended"),
     (SPLIT_BRAIN, "two nodes owned the virtual IPs at once"),
+    (JOBS_CUT, "jobs ended unfinished, and must be sent again"),
+    (
+        "jobs-waiting",
+        "jobs have long waited for a server, or fill a port",
+    ),
+    ("jobs-moving", "that problem has ended"),
 ];
 
 /// Event kinds that are irrelevant to an audit and can be numerous.
@@ -143,7 +151,7 @@ pub fn classify(what: &EventKind) -> (&str, Severity) {
         | EventKind::MemberDescribed { .. } => ("", Info),
         EventKind::Note { .. } | EventKind::Typed(_) => match what.kind() {
             "claim" => ("", Critical),
-            "active-server" | SPLIT_BRAIN => ("", Warning),
+            "active-server" | SPLIT_BRAIN | JOBS_CUT => ("", Warning),
             "action-failed" | "certificate" | "dns" | "mesh" | "notify-dropped" | "same"
             | "stall" => ("", Warning),
             _ => ("", Notice),

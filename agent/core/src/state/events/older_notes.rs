@@ -6,6 +6,7 @@
 use super::condition::{ConditionKind, ConditionNote};
 use super::typed::{HandoverCause, TypedEvent};
 use crate::model::Severity;
+use crate::state::cut_jobs::CutCause;
 use crate::state::stored_text::CHECK_RECOVERED;
 
 const HANDS_OVER: &str = " hands over to ";
@@ -33,6 +34,14 @@ pub(super) fn write(event: &TypedEvent) -> String {
         TypedEvent::Restart { node, step } => format!("{node} {}", step.describe()),
         TypedEvent::LeftOut { node } => {
             format!("{node} has been out of service for a day: `ha-cli return {node}` returns it")
+        }
+        TypedEvent::JobsCut { jobs, cause, place } => {
+            let subject = if *jobs == 1 { "job was" } else { "jobs were" };
+            let mut text = format!("{jobs} {subject} cut, because {}", cause.describe(place));
+            if *cause == CutCause::NodeLost {
+                text += "; the list may be incomplete, or include a job that had just finished";
+            }
+            text
         }
     }
 }

@@ -3,7 +3,9 @@
 //! Old data has them as notes, which [`EventKind::typed`] converts.
 
 use super::condition::{ConditionKind, ConditionNote};
+use super::filter::JOBS_CUT;
 use super::{EventKind, older_notes};
+use crate::state::cut_jobs::CutCause;
 use crate::state::restarts::RestartStep;
 use crate::state::stored_text;
 use serde::Serialize;
@@ -41,6 +43,12 @@ pub enum TypedEvent<S = String> {
     /// A node has been out of service for a day.
     LeftOut {
         node: S,
+    },
+    /// Jobs have ended unfinished. [`CutJobs`](crate::state::cut_jobs::CutJobs) has their clients.
+    JobsCut {
+        jobs: u32,
+        cause: CutCause,
+        place: S,
     },
 }
 
@@ -91,6 +99,11 @@ impl<S> TypedEvent<S> {
                 step: *step,
             },
             Self::LeftOut { node } => TypedEvent::LeftOut { node: f(node) },
+            Self::JobsCut { jobs, cause, place } => TypedEvent::JobsCut {
+                jobs: *jobs,
+                cause: *cause,
+                place: f(place),
+            },
         }
     }
 
@@ -105,6 +118,7 @@ impl<S> TypedEvent<S> {
             Self::Drill { .. } => "admin",
             Self::Restart { .. } => "restart",
             Self::LeftOut { .. } => ConditionKind::LeftOut.word(),
+            Self::JobsCut { .. } => JOBS_CUT,
         }
     }
 }
@@ -121,6 +135,7 @@ impl TypedEvent {
             Self::Dropped { channel, text } => vec![text, channel],
             Self::Drill { step } => vec![step],
             Self::Restart { node, .. } | Self::LeftOut { node } => vec![node],
+            Self::JobsCut { place, .. } => vec![place],
         }
     }
 

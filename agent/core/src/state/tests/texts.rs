@@ -66,11 +66,13 @@ fn rule(command: &Command) -> Rule {
         | Command::EndSurvivorPhase { .. }
         // The name must be configured, or the command is rejected.
         | Command::Notify(_)
+        | Command::RecordCutJobs(_)
         | Command::RecordAvailability(_)
         | Command::Rebalance(_)
         | Command::EndRebalance { .. }
         | Command::Activate(_)
         | Command::Rebase(_)
+        | Command::RecordWorkingPorts(_)
         | Command::Erase { .. }
         | Command::Restart { .. }
         | Command::CloseDrain { .. }

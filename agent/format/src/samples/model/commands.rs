@@ -343,6 +343,12 @@ pub(in crate::samples) fn commands(at: RecordVersion) -> Vec<(&'static str, Stam
     }
     if at >= RecordVersion(7) {
         commands.push(("rebase", Command::Rebase(RecordVersion(7))));
+        let ports = super::cut_jobs::working_ports(at);
+        commands.push(("record-working-ports", Command::RecordWorkingPorts(ports)));
+        commands.push((
+            "record-cut-jobs",
+            Command::RecordCutJobs(super::cut_jobs::jobs(at)),
+        ));
     }
     let stamped = |n: usize, command| StampedCommand {
         at: NOW,

@@ -189,6 +189,15 @@ pub(super) fn typed(at: RecordVersion) -> Vec<TypedEvent> {
             condition(ConditionKind::LeftOut),
         ]);
     }
+    if at.0 >= 7 {
+        let cause = ha_core::state::cut_jobs::CutCause::NodeLost;
+        all.push(TypedEvent::JobsCut {
+            jobs: 3,
+            cause,
+            place: node,
+        });
+        all.push(condition(ConditionKind::JobsWaiting));
+    }
     all.retain(|_| at >= RecordVersion(3));
     let owned = |event: &TypedEvent<&str>| event.map(|text| (*text).to_owned());
     all.iter().map(owned).collect()

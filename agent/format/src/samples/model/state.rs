@@ -4,6 +4,7 @@ use super::failovers::{failovers, planned, recovery};
 use super::hooks::{hook_turn, node_labels};
 use super::*;
 use ha_core::state::SurvivorPhase;
+use ha_core::state::cut_jobs::CutJobs;
 use ha_core::state::restarts::Restart;
 
 /// The result of applying every sample command to a new cluster. All releases must agree on it.
@@ -51,6 +52,11 @@ pub(in crate::samples) fn state(at: RecordVersion) -> ClusterState {
                 is_overdue: false,
             },
         ))),
+        working_ports: super::cut_jobs::working_ports(at).into(),
+        cut_jobs: Arc::new(CutJobs {
+            kept: super::cut_jobs::jobs(at).into(),
+            dropped_until: Timestamp(u64::from(at >= RecordVersion(7))),
+        }),
         rebalancings: super::rebalancing::records(at).into(),
         active_version: at,
         members: Arc::new(

@@ -14,6 +14,8 @@ use ha_core::control::carry_over::{
     CarriedList, FinishEnd, Finishing, LIST_WAIT, ListReply, list_interval,
 };
 use ha_core::control::controller::Event;
+use ha_core::control::emptying::{OpenSession, SessionState};
+use ha_core::control::tickle::ClientConnection;
 use ha_core::routing::view::View;
 use ha_core::state::placement;
 use std::collections::BTreeSet;
@@ -27,6 +29,8 @@ const LAST_ROUNDS: u32 = 3;
 #[derive(Default)]
 pub struct FormerOwner {
     state: Mutex<State>,
+    /// The jobs of the last list.
+    listed_jobs: Mutex<BTreeSet<ClientConnection>>,
     changed: Notify,
 }
 
@@ -38,6 +42,7 @@ struct State {
     /// The term of the last handover, or 0.
     term: u64,
     has_jobs: bool,
+    is_overdue: bool,
     is_stopping: bool,
 }
 
@@ -62,6 +67,22 @@ impl FormerOwner {
         self.is_finishing() && lock(&self.state).has_jobs
     }
 
+    /// Whether those connections have had all their time.
+    pub(crate) fn is_overdue(&self) -> bool {
+        self.is_finishing() && lock(&self.state).is_overdue
+    }
+
+    /// Marks the sessions that only a pause makes look idle. The lists allow for that.
+    pub(crate) fn correct(&self, sessions: &mut [OpenSession]) {
+        if !self.is_finishing() {
+            return;
+        }
+        let jobs = lock(&self.listed_jobs);
+        for session in sessions.iter_mut().filter(|s| jobs.contains(&s.connection)) {
+            session.state = SessionState::Job;
+        }
+    }
+
     /// Call before the VIPs are acquired or renewed.
     pub(crate) fn on_hold(&self) {
         let mut state = lock(&self.state);
@@ -79,7 +100,7 @@ impl FormerOwner {
             state.stage = Stage::Standby;
         } else if state.stage == Stage::Owner {
             state.stage = Stage::Releasing;
-            state.has_jobs = true;
+            (state.has_jobs, state.is_overdue) = (true, false);
         }
         state.ownership
     }
@@ -242,8 +263,13 @@ impl<R: Runtime> Task<'_, R> {
             None => {
                 // One look at a session cannot show a download.
                 self.while_finishing(state.ownership, |state| {
-                    state.has_jobs = is_first || finishing.has_jobs()
+                    state.has_jobs = is_first || finishing.has_jobs();
+                    state.is_overdue = finishing.is_overdue(now);
                 });
+                let jobs = connections
+                    .iter()
+                    .filter(|(_, s)| s.is_some_and(|s| s.is_job));
+                *lock(&self.shared.listed_jobs) = jobs.map(|(connection, _)| *connection).collect();
                 list.macs = finishing.macs().clone();
                 list.connections = connections;
                 self.finishing = Some((state.ownership, finishing));

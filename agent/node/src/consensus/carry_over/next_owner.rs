@@ -12,6 +12,7 @@ use ha_core::control::carry_over::{
     CARRIED_MAX, CarriedList, LIST_WAIT, LIST_WAIT_AFTER_START, Ledger, ListReply,
     PassedConnections, SessionOrder, check_cluster, list_interval,
 };
+use ha_core::control::emptying::{OpenSession, Path, SessionState};
 use ha_core::control::tickle::ClientConnection;
 use ha_core::model::Protocol;
 use ha_core::routing::sticky_use::StickyUse;
@@ -73,6 +74,27 @@ impl NextOwner {
         self.passed()
             .values()
             .any(|c| c.session.is_some_and(|session| session.is_job))
+    }
+
+    /// The sessions among them. Only their own node knows whether one is answered.
+    pub(crate) fn open_sessions(&self) -> Vec<OpenSession> {
+        let mut open = Vec::new();
+        for (&connection, passed) in self.passed().iter() {
+            open.extend(passed.session.map(|session| OpenSession {
+                connection,
+                path: Path::Passed(passed.node),
+                server: session.server,
+                began: Some(Instant::ZERO),
+                state: if session.is_job {
+                    SessionState::Job
+                } else {
+                    SessionState::Unanswered
+                },
+                bytes_in: session.bytes_in,
+                progress: session.bytes_in.wrapping_add(session.bytes_out),
+            }));
+        }
+        open
     }
 
     /// The number of sessions of each former owner that has any.

@@ -1,6 +1,6 @@
 //! Registers, configures, starts and stops the agent's service. All calls block.
 
-use super::{COMMANDS, SHUTDOWN_TICKS, TICK, is, os_error};
+use super::{COMMANDS, LONG_STOP_TICKS, TICK, is, os_error};
 use crate::service::{EXIT_NEEDS_ADMIN, NAME, Status};
 use crate::windows::owned;
 use std::ffi::OsString;
@@ -37,7 +37,8 @@ const RESTART_DELAYS: [u64; 3] = [1, 1, 5];
 /// After this long without a failure, the delays start again.
 const FAILURES_FORGOTTEN_AFTER: Duration = Duration::from_secs(600);
 const POLL: Duration = Duration::from_millis(50);
-const WAIT_MAX: Duration = Duration::from_secs(90);
+/// Longer than a start, and than a stop that waits for jobs.
+const WAIT_MAX: Duration = TICK.saturating_mul(LONG_STOP_TICKS + 15);
 
 /// Returns [`Status::NotInstalled`] if there is no such service. Needs no privileges.
 ///
@@ -134,7 +135,7 @@ pub fn configure() -> io::Result<bool> {
         service
             .set_description(DESCRIPTION)
             .and_then(|()| service.update_failure_actions(recovery))
-            .and_then(|()| service.set_preshutdown_timeout(TICK * (SHUTDOWN_TICKS + 5)))
+            .and_then(|()| service.set_preshutdown_timeout(TICK * (LONG_STOP_TICKS + 5)))
             .map_err(os_error)?;
         let sid = service.set_config_service_sid_info(ServiceSidType::Unrestricted);
         match sid.map_err(os_error) {

@@ -73,6 +73,7 @@ impl Tracker {
                 (
                     ConditionKind::BackendDown
                     | ConditionKind::PortDown
+                    | ConditionKind::JobsWaiting
                     | ConditionKind::ServerHung
                     | ConditionKind::VipDown,
                     Severity::Critical,

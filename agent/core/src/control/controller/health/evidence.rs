@@ -11,6 +11,7 @@
 //! ---|---
 //! `machines` | probes the servers of unreachable nodes, and measures their silence
 //! `failures` | dates the failure of a check or a port
+//! `proven` | knows which ports have ever worked
 //! `hangs` | marks a port that answers no request
 //! `review` | probes failed ports until they open, and follows the VIP and the routes
 //! `findings` | applies the thresholds
@@ -20,6 +21,7 @@ mod findings;
 mod hangs;
 mod machines;
 mod parts;
+mod proven;
 mod review;
 
 use super::ServerHealth;
@@ -28,11 +30,13 @@ use crate::base::time::{Instant, PAUSED_AFTER};
 use crate::control::availability::Serving;
 use crate::control::controller::context::Context;
 use crate::control::controller::{CheckPurpose, Event};
+use crate::routing::refusal::RefusalEvidence;
 use crate::state::{Facts, placement};
 use failures::Failure;
 use hangs::{ReplyHistory, Unanswered};
 use machines::{ProbeResult, Silence};
 use parts::Part;
+use proven::ProvenPorts;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// It outlasts elections, because the probes of a failed owner's servers begin before the takeover.
@@ -46,10 +50,11 @@ pub(in crate::control::controller) struct Evidence {
     silences: BTreeMap<NodeId, Silence>,
     /// For each machine that may have restarted unreported, the end of a warm-up from then.
     cold_until: BTreeMap<NodeId, Instant>,
-    /// The ports that their agents report as closed, and since when.
+    /// What decides the refused ports, as of the last step.
+    refusals: RefusalEvidence,
+    /// The ports that have worked, and that their agents report as closed, and since when.
     closed: BTreeMap<(ServerId, u16), Instant>,
-    /// For each backend, the ports that have worked on any of its servers.
-    proven: BTreeMap<String, BTreeSet<u16>>,
+    proven: ProvenPorts,
     /// For each backend, how its ports usually reply.
     reply_histories: BTreeMap<String, BTreeMap<u16, ReplyHistory>>,
     /// The VIP owner's verdict. A former owner needs it, because it does not probe these servers.

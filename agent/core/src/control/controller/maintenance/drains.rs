@@ -8,6 +8,7 @@ use crate::control::controller::owner::successor;
 use crate::control::controller::proposal::Proposal;
 use crate::control::controller::{Action, Urgency, direct};
 use crate::control::direct::Planner;
+use crate::control::emptying::Emptied;
 use crate::model::{AdminState, StickyPolicy};
 use crate::state::command::{AdminTarget, Command, DrainEnd};
 use crate::state::direct::DirectHost;
@@ -24,13 +25,13 @@ pub struct Drains {
     next_scan: Instant,
     sessions: Option<BTreeMap<ServerId, u32>>,
     former_owners: BTreeSet<NodeId>,
+    emptied: Emptied,
     running: BTreeMap<String, Drain>,
 }
 
 /// A drain that has not ended.
 #[derive(Debug)]
 struct Drain {
-    first_seen: Instant,
     sticky: StickyPolicy,
     /// An earlier count could miss a sticky client that was still admitted.
     counts_from: Instant,
@@ -61,33 +62,47 @@ impl Drains {
         self.former_owners = nodes;
     }
 
-    /// The time by the clock that dated the drain. If that clock was ahead, this node's wall clock
-    /// alone would never reach the end.
-    fn time_of(
-        &self,
-        target: &AdminTarget,
-        record: &AdminRecord,
-        (now, wall): (Instant, Timestamp),
-    ) -> Timestamp {
-        match self.running.get(&key_of(target, record)) {
-            Some(drain) => wall.max(record.since + now.saturating_since(drain.first_seen)),
-            None => wall,
-        }
+    pub fn on_emptied(&mut self, emptied: Emptied) {
+        self.emptied = emptied;
+    }
+
+    /// Whether the proxy has sessions to the server that its drain must wait for.
+    fn has_sessions(&self, server: ServerId) -> bool {
+        let counts = self.sessions.as_ref();
+        let is_used = counts.is_none_or(|counts| counts.get(&server).is_some_and(|n| *n > 0));
+        is_used && !self.emptied.servers.contains(&server)
+    }
+
+    /// Whether a node that is being emptied still finishes sessions from before a move.
+    fn is_finishing(&self, facts: &Facts, target: &AdminTarget) -> bool {
+        matches!(*target, AdminTarget::Node(node) if self.former_owners.contains(&node)
+            && facts.is_being_emptied(node)
+            && !self.emptied.nodes.contains(&node))
+    }
+
+    /// Whether maintenance of the target would end sessions that its drain still waits for.
+    pub fn waits_for(&self, facts: &Facts, target: &AdminTarget) -> bool {
+        let servers = match target {
+            AdminTarget::Servers(ids) => ids.clone(),
+            AdminTarget::Node(node) => placement::on_node(facts, *node).map(|p| p.id).collect(),
+        };
+        servers.into_iter().any(|id| self.has_sessions(id))
     }
 
     /// Proposes the end of each drain that has ended. A server whose `direct` connections are
     /// unknown is not empty.
     fn reconcile(
         &mut self,
-        (now, wall): (Instant, Timestamp),
+        now: Instant,
+        age_of: impl Fn(Timestamp) -> Duration,
         facts: &Facts,
         direct: &BTreeMap<ServerId, Option<u32>>,
         owner: Option<DrainingOwner>,
         actions: &mut Vec<Action>,
     ) {
-        let Some(sessions) = &self.sessions else {
+        if self.sessions.is_none() {
             return;
-        };
+        }
         let of_servers = facts
             .server_admin
             .iter()
@@ -111,10 +126,8 @@ impl Drains {
         });
         let mut running = BTreeMap::new();
         for (target, record, servers) in of_servers.chain(of_nodes) {
-            let wall = self.time_of(&target, record, (now, wall));
             let key = key_of(&target, record);
             let drain = self.running.remove(&key).unwrap_or_else(|| Drain {
-                first_seen: now,
                 sticky: record.sticky,
                 counts_from: now,
                 proposal: Proposal::default(),
@@ -127,15 +140,12 @@ impl Drains {
             if owner.is_some_and(|owner| !owner.must_leave) {
                 continue;
             }
-            let is_finishing = matches!(target, AdminTarget::Node(node)
-                if self.former_owners.contains(&node) && facts.is_being_emptied(node));
-            let is_empty = !is_finishing
+            let is_empty = !self.is_finishing(facts, &target)
                 && owner.is_none_or(|owner| owner.is_idle)
                 && servers.iter().all(|id: &ServerId| {
-                    sessions.get(id).is_none_or(|n| *n == 0)
-                        && direct.get(id).is_none_or(|n| *n == Some(0))
+                    !self.has_sessions(*id) && direct.get(id).is_none_or(|n| *n == Some(0))
                 });
-            let Some(end) = ended(record, is_empty, wall) else {
+            let Some(end) = ended(record, is_empty, age_of(record.since)) else {
                 continue;
             };
             // The end resets whatever has connected since the count, unless `ready` follows.
@@ -177,17 +187,15 @@ impl Drains {
             .node_admin
             .get(&node)
             .filter(|_| cx.is_draining_owner());
-        let overdue = own.filter(|drain| {
-            let wall = self.time_of(&AdminTarget::Node(node), drain, (now, cx.wall));
-            ended(drain, false, wall).is_some()
-        });
+        let age_of = |since| cx.age_of_drain(now, since);
+        let overdue = own.filter(|drain| ended(drain, false, age_of(drain.since)).is_some());
         let to = overdue.and_then(|_| successor::choose(cx, Urgency::Planned));
         let owner = own.map(|_| DrainingOwner {
             node,
             is_idle: cx.local_connections() == Some(0),
             must_leave: to.is_some(),
         });
-        self.reconcile((now, cx.wall), facts, &direct, owner, actions);
+        self.reconcile(now, age_of, facts, &direct, owner, actions);
         // Any other end leaves a state that causes the handover once it is committed.
         to.filter(|_| overdue.is_some_and(|drain| drain.then == Some(AdminState::Ready)))
     }
@@ -195,11 +203,8 @@ impl Drains {
 
 /// How a drain has ended, if it has. As in HAProxy, a drain with no deadline
 /// and no follow-up state lasts until a user ends it, and sticky clients may keep connecting.
-fn ended(record: &AdminRecord, is_empty: bool, wall: Timestamp) -> Option<DrainEnd> {
-    if record.state != AdminState::Drain
-        || record.ended.is_some()
-        || wall.saturating_since(record.since) < DRAIN_MIN
-    {
+fn ended(record: &AdminRecord, is_empty: bool, age: Duration) -> Option<DrainEnd> {
+    if record.state != AdminState::Drain || record.ended.is_some() || age < DRAIN_MIN {
         return None;
     }
     if is_empty && (record.then.is_some() || record.deadline.is_some()) {
@@ -207,7 +212,7 @@ fn ended(record: &AdminRecord, is_empty: bool, wall: Timestamp) -> Option<DrainE
     }
     record
         .deadline
-        .filter(|d| wall >= *d)
+        .filter(|deadline| age >= deadline.saturating_since(record.since))
         .map(|_| DrainEnd::Deadline)
 }
 
@@ -243,8 +248,14 @@ mod tests {
         ] {
             let mut actions = Vec::new();
             drains.on_sessions([(ServerId(1), sessions)].into());
-            let time = (at_ms(ms), Timestamp(5000 + ms));
-            drains.reconcile(time, &state.facts, &BTreeMap::new(), None, &mut actions);
+            drains.reconcile(
+                at_ms(ms),
+                |_| DRAIN_MIN,
+                &state.facts,
+                &BTreeMap::new(),
+                None,
+                &mut actions,
+            );
             if let Some(Action::Propose(command)) = actions.pop() {
                 apply(&mut state, command);
             }
@@ -281,8 +292,14 @@ mod tests {
             let (mut drains, mut actions) = (Drains::default(), Vec::new());
             drains.on_sessions(BTreeMap::new());
             let direct = [(server, Some(connections))].into();
-            let time = (Instant::ZERO, Timestamp(5000));
-            drains.reconcile(time, &facts, &direct, None, &mut actions);
+            drains.reconcile(
+                Instant::ZERO,
+                |_| DRAIN_MIN,
+                &facts,
+                &direct,
+                None,
+                &mut actions,
+            );
             assert_eq!(actions.len(), proposals);
         }
     }

@@ -1,12 +1,14 @@
 //! Proposes the due steps of planned maintenance. Runs only on the VIP owner.
 
+use super::drains::Drains;
 use crate::base::time::{Instant, Timestamp};
 use crate::control::controller::Action;
+use crate::control::controller::inputs::Inputs;
 use crate::control::controller::proposal::Proposal;
 use crate::routing::guard;
-use crate::state::Facts;
 use crate::state::command::Command;
 use crate::state::overlay::Overlay;
+use crate::state::{Facts, PlanStep, PlannedMaintenance};
 use std::cell::LazyCell;
 use std::collections::BTreeMap;
 
@@ -15,13 +17,14 @@ use std::collections::BTreeMap;
 pub struct PlanScheduler(BTreeMap<u64, Proposal<Timestamp, 10>>);
 
 impl PlanScheduler {
-    /// Proposes each step that is due.
+    /// Proposes each step that is due. `must_drain` says whether a plan's maintenance has to wait.
     pub fn reconcile(
         &mut self,
         now: Instant,
         wall: Timestamp,
         facts: &Facts,
         overlay: impl Fn() -> Overlay,
+        must_drain: impl Fn(&PlannedMaintenance) -> bool,
         actions: &mut Vec<Action>,
     ) {
         if facts.planned.is_empty() {
@@ -31,17 +34,33 @@ impl PlanScheduler {
             .retain(|number, _| facts.planned.iter().any(|p| p.number == *number));
         let known = LazyCell::new(|| guard::with_failures(facts, &overlay()));
         for plan in facts.planned.iter().filter(|p| p.is_due(wall)) {
+            let has_ended = wall >= plan.order.until;
             let proposal = self.0.entry(plan.number).or_default();
-            if !proposal.attempt(now, plan.next()) {
+            if (!has_ended && must_drain(plan)) || !proposal.attempt(now, plan.next()) {
                 continue;
             }
-            let has_ended = wall >= plan.order.until;
             if has_ended || guard::refusal(facts, known.as_ref(), &plan.order.target).is_none() {
                 let number = plan.number;
                 actions.push(Action::Propose(Command::PlanDue { number }));
             }
         }
     }
+}
+
+/// Whether a window's sessions have not had their whole drain time. The wall clock says when the
+/// window begins, and a step of that clock must not cut jobs.
+pub fn must_drain(
+    inputs: &Inputs,
+    drains: &Drains,
+    now: Instant,
+    plan: &PlannedMaintenance,
+) -> bool {
+    let PlanStep::Drains(since) = plan.step else {
+        return false;
+    };
+    let drain_time = plan.order.from.saturating_since(plan.order.drain);
+    inputs.age_of_drain(now, since) < drain_time
+        && drains.waits_for(&inputs.facts, &plan.order.target)
 }
 
 #[cfg(test)]
@@ -112,8 +131,14 @@ mod tests {
                 let boot = Instant::from(Duration::from_secs(60 * minute + minute / 60 * 7));
                 let mut actions = Vec::new();
                 let facts = self.state.facts.clone();
-                self.planned
-                    .reconcile(boot, wall, &facts, Overlay::default, &mut actions);
+                self.planned.reconcile(
+                    boot,
+                    wall,
+                    &facts,
+                    Overlay::default,
+                    |_| false,
+                    &mut actions,
+                );
                 for action in actions {
                     let Action::Propose(command) = action else {
                         panic!("{action:?}")

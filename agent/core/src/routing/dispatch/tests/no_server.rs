@@ -1,7 +1,7 @@
 //! Tests of the connections that no server can take.
 
 use super::*;
-use crate::model::HttpMode;
+use crate::model::{HttpMode, PortRange};
 use crate::routing::refusal::{RefusalEvidence, RefusedPorts};
 
 fn all_down() -> View {
@@ -51,6 +51,7 @@ fn a_port_refuses_only_if_no_server_can_take_it() {
             &RefusalEvidence {
                 closed,
                 lacks_sockets,
+                ..RefusalEvidence::default()
             },
         );
         assert!(!refused.contains((VIP, 137).into()), "a UDP port");
@@ -77,17 +78,67 @@ fn a_port_refuses_only_if_no_server_can_take_it() {
 }
 
 #[test]
-fn a_job_waits_60_seconds_for_a_server() {
+fn a_job_waits_for_a_server_without_a_limit() {
     let mut script = Script::in_view(all_down());
     assert_eq!(script.next(H::Arrived), "give up NoServer");
-    assert!(!starts_over(&mut script, CloseReason::NoServer, 60));
+    assert!(starts_over(&mut script, CloseReason::ConnectFailed, 86_400));
     assert!(!starts_over(&mut script, CloseReason::QueueTimeout, 0));
-    assert!(starts_over(&mut script, CloseReason::NoServer, 59));
+    assert!(starts_over(&mut script, CloseReason::NoServer, 86_400));
     script.view = view(backend(), Some((1, NOW)));
     assert_eq!(
         script.play(&[H::Paused, SLOT, H::Connected]),
         ["wait 1", "connect 1 10.0.0.1:5022", "forward 1 AsBefore"]
     );
+}
+
+#[test]
+fn a_port_that_never_worked_refuses_only_if_every_agent_finds_it_closed() {
+    let mut view = view(backend(), None);
+    Arc::make_mut(&mut view.routes).frontends[0].spec.listeners[0].last = 5024;
+    let refuses = |view: &View, servers: &[u32]| {
+        let absent = servers
+            .iter()
+            .map(|id| (ServerId(*id), [5023].into()))
+            .collect();
+        let evidence = RefusalEvidence {
+            absent,
+            ..RefusalEvidence::default()
+        };
+        RefusedPorts::of(&view.routes, &evidence).contains((VIP, 5023).into())
+    };
+    assert!(refuses(&view, &[1, 2]));
+    assert!(!refuses(&view, &[1]), "unknown means open");
+    Arc::make_mut(&mut view.routes).frontends[0]
+        .spec
+        .listeners
+        .push(PortRange::tcp(21));
+    assert!(!refuses(&view, &[1, 2]), "passive FTP");
+}
+
+#[test]
+fn a_port_whose_share_is_full_refuses_in_any_mode() {
+    for view in [view(backend(), None), in_http_mode(view(backend(), None))] {
+        let full = [(VIP, 5022).into()].into();
+        let evidence = RefusalEvidence {
+            full,
+            ..RefusalEvidence::default()
+        };
+        assert_eq!(
+            RefusedPorts::of(&view.routes, &evidence).0,
+            [(VIP, vec![5022..=5022])].into()
+        );
+    }
+}
+
+#[test]
+fn a_job_waits_a_minute_for_a_port_that_opens_on_demand() {
+    let mut view = all_down();
+    Arc::make_mut(&mut view.routes).frontends[0].spec.listeners[0].last = 6000;
+    let mut script = Script::in_view(view);
+    script.next(H::Arrived);
+    assert!(starts_over(&mut script, CloseReason::ConnectFailed, 59));
+    assert!(!starts_over(&mut script, CloseReason::ConnectFailed, 60));
+    assert!(starts_over(&mut script, CloseReason::NoServer, 60));
 }
 
 #[test]

@@ -122,7 +122,7 @@ impl Evidence {
 
     /// Handles a port that is known to have lost its listener.
     pub(super) fn on_lost_port(&mut self, facts: &Facts, place: &Placement<'_>, port: u16) {
-        self.prove(place, port);
+        self.proven.insert(place, port);
         self.on_failed(facts, place, Part::Port(port), self.now);
         self.publish(facts, place, self.gets_clients(place.id));
     }
@@ -139,8 +139,7 @@ impl Evidence {
         let mut worked_at = Instant::ZERO;
         let mut is_proven = false;
         if let Part::Port(port) = part {
-            let proven = self.proven.get(&place.backend.name);
-            is_proven = proven.is_some_and(|ports| ports.contains(&port));
+            is_proven = self.proven.contains(facts, place, port);
             worked_at = self.worked_at(place, port);
         }
         let now = self.now;
@@ -182,7 +181,7 @@ impl Evidence {
         if effect == Effect::None {
             return;
         }
-        self.prove(place, port);
+        self.proven.insert(place, port);
         let server = self.servers.entry(place.id).or_default();
         server.port_worked_at.insert(port, self.now);
         // The attempt may have connected just before the port closed, which is reported only once.
@@ -239,11 +238,6 @@ impl Evidence {
         if known != Some(&record) {
             Arc::make_mut(&mut self.serving.servers).insert(place.id, record);
         }
-    }
-
-    fn prove(&mut self, place: &Placement<'_>, port: u16) {
-        let proven = self.proven.entry(place.backend.name.clone()).or_default();
-        proven.insert(port);
     }
 
     fn worked_at(&mut self, place: &Placement<'_>, port: u16) -> Instant {

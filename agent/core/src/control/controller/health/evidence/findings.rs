@@ -63,8 +63,8 @@ impl Evidence {
                 && Part::Check.effect(facts, &place) == Effect::Server;
             // Nothing probes the ports of a spare again, so its failures may be outdated.
             let failed = client_ports(&place).filter(|port| server.failures.contains_key(port));
-            let fails_ports =
-                self.gets_clients(id) && failed.count() >= place.listeners().count().max(1);
+            let all: usize = place.listeners().map(|l| (l.first..=l.last).len()).sum();
+            let fails_ports = self.gets_clients(id) && failed.count() >= all.max(1);
             if self.serving.failing_since(id).is_some() || fails_check || fails_ports {
                 failing.insert(id);
             }

@@ -1,6 +1,6 @@
 //! Says what the failure of a check or a port means for a server's clients.
 
-use crate::control::availability::{port_of_subject, single_tcp_port};
+use crate::control::availability::port_of_subject;
 use crate::model::check::{CheckKind, ProbeOrigin};
 use crate::state::Facts;
 use crate::state::events::condition::ConditionKind;
@@ -55,9 +55,9 @@ impl Part {
     }
 }
 
-/// The server's TCP ports to which clients are forwarded, apart from ranges.
+/// The server's TCP ports to which clients are forwarded, unless they open on demand.
 pub(super) fn client_ports(place: &Placement<'_>) -> impl Iterator<Item = Part> {
-    let ports = place.listeners().filter_map(single_tcp_port);
+    let ports = place.standing_ports();
     ports.map(|port| Part::Port(place.server.port.unwrap_or(port)))
 }
 

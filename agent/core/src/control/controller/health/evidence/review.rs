@@ -30,13 +30,13 @@ impl Evidence {
             self.now < *until && !(cx.runs_checks() && health.has_report_of(*node))
         });
         let mut before = std::mem::take(&mut self.closed);
-        for (server, ports) in cx.refusal_evidence().closed {
-            for port in ports {
-                let since = before.get(&(server, port)).unwrap_or(&self.now);
-                self.closed.insert((server, port), *since);
-            }
+        let refusals = cx.refusal_evidence();
+        for port in self.proven.closed_ports(&cx.facts, &refusals) {
+            let since = before.get(&port).unwrap_or(&self.now);
+            self.closed.insert(port, *since);
         }
-        if self.closed != before {
+        if self.refusals != refusals {
+            self.refusals = refusals;
             actions.push(Action::Refresh);
         }
         if !cx.answers_for_vip() {
@@ -61,6 +61,7 @@ impl Evidence {
             self.next_review = self.now + REVIEW_EVERY;
             self.review_failures(cx, actions);
             self.review_hangs(&cx.facts, health);
+            self.proven.record(cx, self.now, actions);
         }
     }
 
@@ -210,8 +211,7 @@ impl Evidence {
             Arc::make_mut(&mut self.serving.servers).retain(|id, _| self.servers.contains_key(id));
             self.reply_histories
                 .retain(|backend, _| !facts.frontends_of(backend).is_empty());
-            self.proven
-                .retain(|backend, _| !facts.frontends_of(backend).is_empty());
+            self.proven.forget_unused(facts);
         }
         for (i, backend) in after.backends.iter().enumerate() {
             let old = before.backends.get(i);

@@ -1,0 +1,249 @@
+//! Follows the delivery of a session's document, so that a stalled one is counted and a cut one is
+//! named. [`SessionEvidence::is_unfinished`] decides.
+
+use super::{ServerLink, SessionEntry, Side};
+use crate::shared::Shared;
+use crate::tcp::state::{StreamHandle, is_draining};
+use ha_core::base::time::Instant;
+use ha_core::control::cut_jobs::{Job, cause_of};
+use ha_core::model::Protocol;
+use ha_core::routing::close::CloseReason;
+use ha_core::routing::jobs::{RESPONSE_WAIT, SessionEvidence};
+use ha_core::routing::waiting::WaitingJob;
+use ha_core::state::cut_jobs::JobId;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
+use std::time::Duration;
+
+/// The most that a send queue holds by default. Windows does not report the length.
+const SEND_QUEUE_MAX: u32 = 4 << 20;
+
+/// Only the session's worker writes.
+#[derive(Debug, Default)]
+pub(crate) struct Document {
+    /// The session is in [`OpenJobs`](crate::open_jobs::OpenJobs).
+    is_listed: AtomicBool,
+    has_ended: AtomicBool,
+    /// What the proxy read while the job had no server, and has not written yet.
+    unsent: AtomicU32,
+    /// The bytes that the server had taken at the last review, modulo 2³².
+    taken: AtomicU32,
+    /// When that last changed, on the worker's clock.
+    taken_at: AtomicU32,
+}
+
+impl Document {
+    pub(crate) fn is_listed(&self) -> bool {
+        self.is_listed.load(Relaxed)
+    }
+
+    pub(crate) fn set_unsent(&self, bytes: usize) {
+        self.unsent
+            .store(bytes.try_into().unwrap_or(u32::MAX), Relaxed);
+    }
+}
+
+impl SessionEntry {
+    pub(crate) const fn document(&self) -> &Document {
+        &self.document
+    }
+
+    /// A number that changes while the session moves data, even from the kernel's send queue.
+    pub(crate) fn progress(&self) -> u64 {
+        let moved = self
+            .bytes(Side::Client)
+            .wrapping_add(self.bytes(Side::Server));
+        moved.wrapping_add(self.document.taken.load(Relaxed).into())
+    }
+
+    fn job(&self, unread: u32) -> Job {
+        let sent = self.bytes(Side::Client) + u64::from(unread);
+        Job {
+            id: JobId {
+                started: self.started,
+                session: self.id,
+            },
+            client: self.client().ip(),
+            local: self.local,
+            server: self.held_server(),
+            bytes: sent.max(self.bytes(Side::Server)),
+        }
+    }
+
+    /// Lists a session that has begun to move data in bulk. Returns whether it needs reviews from now.
+    pub(crate) fn list_if_bulk(&self, shared: &Shared, now: u32, at: Instant) -> bool {
+        let document = &self.document;
+        let is_new = self.protocol == Protocol::Tcp
+            && !document.is_listed()
+            && !document.has_ended.load(Relaxed)
+            && self
+                .link()
+                .as_ref()
+                .is_some_and(|link| link.job.is_bulk(at));
+        if is_new {
+            document.is_listed.store(true, Relaxed);
+            document.taken_at.store(now, Relaxed);
+            shared.open_jobs().put(self.job(0), None);
+        }
+        is_new
+    }
+
+    /// Lists or updates a job that has no server.
+    pub(crate) fn list_waiting(&self, shared: &Shared, unread: u32, now: u32, at: Instant) {
+        let job = self.job(unread);
+        let waiting = WaitingJob {
+            local: self.local,
+            bytes: job.bytes,
+            waited: at - self.began,
+        };
+        self.document.is_listed.store(true, Relaxed);
+        self.document.taken_at.store(now, Relaxed);
+        shared.open_jobs().put(job, Some(waiting));
+    }
+
+    /// Updates a listed session. Returns whether it needs another review.
+    pub(crate) fn review_document(&self, shared: &Shared, now: u32, at: Instant) -> bool {
+        let document = &self.document;
+        // A paused session moves nothing, which says nothing about its document.
+        if !document.is_listed() || !shared.gate().carries_sessions(at) {
+            return document.is_listed();
+        }
+        let link = self.link();
+        let Some(link) = &*link else {
+            return true;
+        };
+        let seen = self.delivery(link, now, at);
+        if !seen.is_unfinished(true) {
+            document.is_listed.store(false, Relaxed);
+            shared.open_jobs().remove(self.id);
+            return false;
+        }
+        let unread = link
+            .sockets
+            .socket(Side::Client)
+            .map_or(0, StreamHandle::unread);
+        let held = seen.held_bytes.saturating_sub(unread);
+        let taken = (self.bytes(Side::Client) as u32).wrapping_sub(held);
+        if document.taken.swap(taken, Relaxed) != taken || held == 0 {
+            document.taken_at.store(now, Relaxed);
+        }
+        let waited =
+            Duration::from_millis(now.wrapping_sub(document.taken_at.load(Relaxed)).into());
+        let waiting = WaitingJob {
+            local: self.local,
+            bytes: seen.held_bytes.into(),
+            waited,
+        };
+        shared
+            .open_jobs()
+            .put(self.job(0), (waited >= RESPONSE_WAIT).then_some(waiting));
+        true
+    }
+
+    /// The evidence of what has reached the server, and not of what the client has done.
+    fn delivery(&self, link: &ServerLink, now: u32, at: Instant) -> SessionEvidence {
+        let (client, server) = (
+            link.sockets.socket(Side::Client),
+            link.sockets.socket(Side::Server),
+        );
+        let queued = server.map_or(0, |socket| socket.send_queue().bytes.min(SEND_QUEUE_MAX));
+        let unread = client.map_or(0, StreamHandle::unread);
+        SessionEvidence {
+            held_bytes: queued
+                .saturating_add(unread)
+                .saturating_add(self.document.unsent.load(Relaxed)),
+            has_client_closed: self.timers.is_half_closed(Side::Server)
+                && self.bytes(Side::Client) > 0,
+            ..self.evidence(link, now, at)
+        }
+    }
+
+    /// Notes a document that the session's end has cut. Call it while the sockets are open. `raw_client`
+    /// is set unless the client gets an HTTP error instead of a server.
+    pub(crate) fn end_document(
+        &self,
+        shared: &Shared,
+        reason: CloseReason,
+        raw_client: impl FnOnce() -> Option<StreamHandle>,
+        now: u32,
+    ) {
+        self.document.has_ended.store(true, Relaxed);
+        let was_listed = self.document.is_listed();
+        if !was_listed && cause_of(reason).is_none() {
+            return;
+        }
+        let at = shared.now();
+        let was_waiting = shared.open_jobs().remove(self.id);
+        let mut unread = 0;
+        let cut_by = match &mut *self.link() {
+            Some(link) => {
+                self.record_traffic(link, at);
+                let is_paused = !shared.gate().carries_sessions(at);
+                self.cut_by(
+                    link,
+                    reason,
+                    Past {
+                        was_listed,
+                        was_waiting,
+                        is_paused,
+                    },
+                    now,
+                    at,
+                )
+            }
+            None => raw_client().and_then(|client| {
+                unread = client.unread();
+                let seen = SessionEvidence::without_server(unread, client.peer_is_done());
+                (was_listed || seen.is_job_without_server()).then_some(reason)
+            }),
+        };
+        if let Some(reason) = cut_by.filter(|reason| cause_of(*reason).is_some()) {
+            shared.open_jobs().note_ended(self.job(unread), reason);
+        }
+    }
+
+    /// The reason to record, if the session ends with its document unfinished.
+    fn cut_by(
+        &self,
+        link: &ServerLink,
+        reason: CloseReason,
+        past: Past,
+        now: u32,
+        at: Instant,
+    ) -> Option<CloseReason> {
+        let seen = self.delivery(link, now, at);
+        let queue = link
+            .sockets
+            .socket(Side::Server)
+            .map(StreamHandle::send_queue);
+        let is_cut = match reason {
+            // A client that has sent everything may leave. Its server can still fail after that.
+            CloseReason::ClientAbort => {
+                let is_lost =
+                    seen.has_client_closed && queue.is_some_and(|q| q.closed && q.bytes > 0);
+                return is_lost.then_some(CloseReason::ServerAbort);
+            }
+            // A server that resets after its reply has had the whole document.
+            CloseReason::ServerAbort => seen.is_upload_pending(past.was_listed),
+            // The kernel delivers a complete upload by itself, unless its server takes nothing.
+            CloseReason::LeaseEnded | CloseReason::Shutdown
+                if seen.has_client_closed && queue.is_some_and(is_draining) =>
+            {
+                past.was_waiting || seen.server_silent_for >= RESPONSE_WAIT
+            }
+            _ => {
+                seen.is_unfinished(past.was_listed)
+                    || (past.was_listed && past.is_paused && !seen.has_client_closed)
+            }
+        };
+        is_cut.then_some(reason)
+    }
+}
+
+/// What was known of a session before its end.
+#[derive(Clone, Copy)]
+struct Past {
+    was_listed: bool,
+    was_waiting: bool,
+    /// The lease has ended, so that the session may look idle.
+    is_paused: bool,
+}

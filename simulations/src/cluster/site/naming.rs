@@ -1,0 +1,146 @@
+//! Checks that the cluster names each job that it has lost, and no job that has arrived.
+
+use super::devices::Habit;
+use super::host::Entry;
+use super::machines::Trouble;
+use super::proxy::Reset;
+use super::{Site, excuses, now};
+use ha_core::routing::close::CloseReason;
+use ha_core::state::cut_jobs::{CutCause, JobId};
+use std::collections::BTreeMap;
+
+/// A node has told the others of a change in its jobs within this time.
+const SHARED_WITHIN: u64 = 1000;
+/// The last warning is recorded within this time after its cut.
+pub(super) const RECORDED_WITHIN: u64 = 30_000;
+
+/// How a connection with a job or a download has ended.
+#[derive(Clone, Copy)]
+struct End {
+    device: usize,
+    owner: usize,
+    began_at: u64,
+    at: u64,
+    is_lost: bool,
+    /// A download that had stopped flowing is its client's to repeat, and need not be named.
+    is_upload: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Ends(BTreeMap<JobId, End>);
+
+/// Call for each reset of an accepted connection.
+pub(super) fn on_lost(site: &Site, entry: &Entry, device: usize, habit: Habit, reset: Reset) {
+    entry.end_document(match reset {
+        Reset::LeaseEnded { .. } => CloseReason::LeaseEnded,
+        Reset::NoServer => CloseReason::NoServer,
+        Reset::ByProxy(_) => CloseReason::ServerDown,
+        Reset::Emptied(_) => CloseReason::Drained,
+        Reset::ByServer => CloseReason::ServerAbort,
+    });
+    note(site, entry, device, habit, true);
+}
+
+pub(super) fn on_arrived(site: &Site, entry: &Entry, device: usize, habit: Habit) {
+    note(site, entry, device, habit, false);
+}
+
+fn note(site: &Site, entry: &Entry, device: usize, habit: Habit, is_lost: bool) {
+    if habit.is_job() || habit == Habit::Downloads {
+        let end = End {
+            device,
+            owner: entry.host.node,
+            began_at: entry.accepted_at,
+            at: now(),
+            is_lost,
+            is_upload: habit.is_job(),
+        };
+        site.with(|m| m.ends.0.insert(entry.id, end));
+    }
+}
+
+/// Whether the machine or its agent failed, or could not be reached, at some time in a period.
+fn was_away(site: &Site, node: usize, from: u64, until: u64) -> bool {
+    use Trouble::*;
+    site.machine(node, |m| {
+        let mut troubles = m.troubles_since(from).filter(|e| e.began_at <= until);
+        troubles.any(|e| matches!(e.trouble, Off | AgentCrashed | Frozen | Unplugged))
+    })
+}
+
+/// When the owner last went away during a connection's life, or just after it.
+fn lost_contact_at(site: &Site, end: End) -> Option<u64> {
+    use Trouble::*;
+    site.machine(end.owner, |m| {
+        let troubles = m.troubles_since(end.began_at);
+        let away =
+            troubles.filter(|e| matches!(e.trouble, Off | AgentCrashed | Frozen | Unplugged));
+        away.map(|e| e.began_at)
+            .filter(|at| *at <= end.at + RECORDED_WITHIN)
+            .min()
+    })
+}
+
+/// Whether the list of the job's node could be wrong: the job began or ended just before that node
+/// went away, or another node was away too.
+fn is_list_uncertain(site: &Site, end: End, changed_at: u64) -> bool {
+    let Some(lost_at) = lost_contact_at(site, end) else {
+        return false;
+    };
+    let mut others = site.nodes().filter(|node| *node != end.owner);
+    lost_at < changed_at + SHARED_WITHIN
+        || others.any(|node| {
+            was_away(
+                site,
+                node,
+                lost_at.min(end.at).saturating_sub(SHARED_WITHIN),
+                now(),
+            )
+        })
+}
+
+/// Call once the site has been repaired for [`RECORDED_WITHIN`].
+pub(super) fn check(site: &Site) {
+    let Some((_, leader)) = site.universe.leader() else {
+        return site.violate("liveness: no node leads at the end".to_owned());
+    };
+    let facts = leader.consensus.facts();
+    let mut ends = site.with(|m| std::mem::take(&mut m.ends.0));
+    for named in &facts.cut_jobs.kept {
+        match ends.remove(&named.id) {
+            Some(end) if end.is_lost => site.count("cut jobs named", 1),
+            Some(end)
+                if named.cause == CutCause::NodeLost && is_list_uncertain(site, end, end.at) => {}
+            Some(end) => site.violate(format!(
+                "job: a whole job of device {} is named as cut",
+                end.device
+            )),
+            None => site.violate(format!(
+                "job: a connection without a job is named as cut: {named:?}"
+            )),
+        }
+    }
+    for end in ends
+        .into_values()
+        .filter(|end| end.is_lost && end.is_upload)
+    {
+        let is_excused = is_list_uncertain(site, end, end.began_at);
+        site.violate_unless(
+            is_excused.then_some(excuses::UNLISTED_JOB),
+            format!(
+                "job: a job of device {} was cut at {} ms, and is not named",
+                end.device, end.at
+            ),
+        );
+    }
+}
+
+/// Whether the cluster has had its time to record every job that it has lost.
+pub(super) fn is_settled(site: &Site) -> bool {
+    site.with(|m| {
+        m.ends
+            .0
+            .values()
+            .all(|end| !end.is_lost || now() >= end.at + RECORDED_WITHIN)
+    })
+}
