@@ -15,7 +15,7 @@ use crate::wait;
 const BOUND: Duration = Duration::from_secs(30);
 /// `ha-agent setup` waits about 20 s for a member that does not answer.
 const COMMAND_BOUND: Duration = Duration::from_secs(90);
-/// The drain and the agent's stop have 75 s each.
+/// The drain may take 315 s, but no test has a job that lasts so long.
 const SHUTDOWN_BOUND: Duration = Duration::from_secs(180);
 
 /// Keeps a mount namespace whose root is the overlay. `$0` is a working directory.

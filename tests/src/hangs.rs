@@ -7,9 +7,8 @@ use std::time::{Duration, Instant};
 
 use crate::client::connect_from;
 use crate::cluster::Cluster;
-use crate::scenario::SOON;
+use crate::sys;
 use crate::system::System as _;
-use crate::{sys, wait};
 
 /// Long enough for a request to count as unanswered when its client gives up.
 pub const PATIENCE: Duration = Duration::from_secs(5);
@@ -67,10 +66,7 @@ fn scan_once(cluster: &Cluster, port: u16) {
 
 /// Each `server-hung` condition, as its subject and severity.
 pub fn marks(cluster: &Cluster) -> Vec<String> {
-    let status = wait::until("the status", SOON, || cluster.cli_json(&["status"]));
-    let conditions = status["conditions"].as_array().into_iter().flatten();
-    let hung = conditions.filter(|c| c["kind"] == "server-hung");
-    Vec::from_iter(hung.map(|c| format!("{} {}", c["subject"], c["severity"]).replace('"', "")))
+    cluster.conditions("server-hung")
 }
 
 /// Asserts that no server is marked as hung, and that the event log has no earlier mark.

@@ -1,5 +1,6 @@
 //! Runs `ha-cli` on a node's local socket, which a network partition does not affect.
 
+use std::io::ErrorKind;
 use std::time::Duration;
 
 use ha_proto::control::control_client::ControlClient;
@@ -143,6 +144,55 @@ impl Cluster {
             } else {
                 Err(format!("{seen}: {:?}", status.servers))
             }
+        });
+    }
+
+    /// Waits until the VIP accepts `client-1`. A port opens about a second after its first listener.
+    #[track_caller]
+    pub fn wait_for_open_port(&self, port: u16) {
+        wait::until(&format!("port {port} to open"), BOUND, || {
+            let opened = self
+                .topology
+                .client(1)
+                .connect(self.address_on(port), BOUND);
+            opened.map(drop).map_err(|error| error.to_string())
+        });
+    }
+
+    /// Waits until the VIP refuses the handshake of `client-1`.
+    #[track_caller]
+    pub fn wait_for_refusal(&self, port: u16) {
+        wait::until(&format!("port {port} to refuse"), BOUND, || {
+            match self
+                .topology
+                .client(1)
+                .connect(self.address_on(port), BOUND)
+            {
+                Err(error) if error.kind() == ErrorKind::ConnectionRefused => Ok(()),
+                other => Err(format!("{other:?}")),
+            }
+        });
+    }
+
+    /// Each condition of this kind, as its subject and severity.
+    #[track_caller]
+    pub fn conditions(&self, kind: &str) -> Vec<String> {
+        let status = wait::until("the status", BOUND, || self.cli_json(&["status"]));
+        let all = status["conditions"].as_array().into_iter().flatten();
+        let found = all.filter(|c| c["kind"] == kind);
+        Vec::from_iter(
+            found.map(|c| format!("{} {}", c["subject"], c["severity"]).replace('"', "")),
+        )
+    }
+
+    /// Waits until [`Cluster::conditions`] returns `expected`.
+    #[track_caller]
+    pub fn wait_for_conditions(&self, kind: &str, expected: &[&str], bound: Duration) {
+        wait::until(&format!("{kind} for {expected:?}"), bound, || {
+            let found = self.conditions(kind);
+            (found == expected)
+                .then_some(())
+                .ok_or(format!("{found:?}"))
         });
     }
 

@@ -204,12 +204,15 @@ fn a_draining_send_queue_is_not_idle() {
 
 #[test]
 #[ignore = "end-to-end test: use tests/run"]
-fn a_stalled_send_queue_times_out_with_a_reset() {
+fn a_stalled_send_queue_outlasts_the_server_timeout() {
     let proxied = Proxied::start("", "server_timeout = '2s'");
     let (client, server) = proxied.session();
     send_job(&client);
     server.shutdown(Shutdown::Write).unwrap();
-    assert_eq!([receive(&client).1, receive(&server).1], [RESET; 2]);
+    sleep(Duration::from_secs(5));
+    assert!(proxied.lists_a_session());
+    assert_eq!(receive(&server), WHOLE);
+    assert_eq!(receive(&client), (0, None));
 }
 
 #[test]

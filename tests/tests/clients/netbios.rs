@@ -33,6 +33,8 @@ fn names_and_shares_of_samba_are_reached_through_the_virtual_ip() {
     let cluster = behind("\"udp/137\", \"udp/138\", 139, 445", 445);
     let samba: Vec<_> = (1..=3).map(|n| samba::start(cluster.machine(n))).collect();
     cluster.wait_for_all_serving();
+    cluster.wait_for_open_port(139);
+    cluster.wait_for_open_port(445);
     let client = cluster.topology().client(1);
     let vip = cluster.address().ip().to_string();
     let lookup = |words: &[&str]| {

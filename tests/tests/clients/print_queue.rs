@@ -1,6 +1,5 @@
 //! CUPS prints to p910nd through the `custom` profile, and every job arrives whole and once.
 
-use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::thread::sleep;
 use std::time::Duration;
@@ -102,7 +101,7 @@ impl Site<'_> {
         self.printer.stop_server();
         // The VIP usually accepts this job, because it has yet to learn of the stop.
         self.submit(SMALL);
-        self.wait_for_refusal();
+        self.cluster.wait_for_refusal(PORT);
         // The wait outlasts the proxy's retries, and lets the standby probe the VIP several times.
         self.cluster.wait_for_server("server-1", "DOWN");
         self.submit(SMALL);
@@ -128,7 +127,7 @@ impl Site<'_> {
         self.cluster
             .machine(1)
             .sysctl("net/ipv4/ip_local_reserved_ports", "1024-65535");
-        self.wait_for_refusal();
+        self.cluster.wait_for_refusal(PORT);
         self.submit(SMALL);
         self.expect_all_jobs();
     }
@@ -145,16 +144,6 @@ impl Site<'_> {
             SocketAddr::new(client.ip4(), cups::PORT),
             &document,
         ));
-    }
-
-    fn wait_for_refusal(&self) {
-        let client = self.cluster.topology().client(1);
-        wait::until("a refusal", SOON, || {
-            match client.connect(self.cluster.address_on(PORT), SOON) {
-                Err(error) if error.kind() == ErrorKind::ConnectionRefused => Ok(()),
-                other => Err(format!("{other:?}")),
-            }
-        });
     }
 
     #[track_caller]

@@ -88,6 +88,7 @@ fn a_print_service_answers_through_the_virtual_ip() {
         .map(|node| cups::start(cluster.machine(node)))
         .collect();
     cluster.wait_for_all_serving();
+    cluster.wait_for_open_port(cups::PORT);
     let to = cluster.address_on(cups::PORT);
     for device in 1..=9 {
         hangs::act_as(&cluster, device);
@@ -110,6 +111,7 @@ fn with_nginx() -> (Cluster, Vec<nginx::Nginx>) {
         .map(|node| nginx::start(cluster.machine(node), TLS_PORT, LARGE))
         .collect();
     cluster.wait_for_all_serving();
+    cluster.wait_for_open_port(TLS_PORT);
     (cluster, nginxes)
 }
 

@@ -62,12 +62,20 @@ fn a_port_that_is_unused_or_behind_nat_moves_no_device() {
         )
     };
     assert!(open().is_err());
+    cluster.wait_for_refusal(UNUSED);
     assert_eq!(served_by(&cluster, SOON), Ok(home));
 
-    for machine in cluster.topology().nodes() {
+    // Like Docker's rules, these also forward the machine's own connects, which open the port.
+    let forward = |node| {
+        let machine = cluster.machine(node);
         let own = machine.ip4();
-        machine.sh(&format!("nft 'add table ip app; add chain ip app in {{ type nat hook prerouting priority -100; }}; add rule ip app in ip daddr {own} tcp dport {UNUSED} dnat to {own}:{PORT}'"));
-    }
+        for hook in ["prerouting", "output"] {
+            machine.sh(&format!("nft 'add table ip app; add chain ip app {hook} {{ type nat hook {hook} priority -100; }}; add rule ip app {hook} ip daddr {own} tcp dport {UNUSED} dnat to {own}:{PORT}'"));
+        }
+    };
+    forward(home);
+    cluster.wait_for_open_port(UNUSED);
+    (1..=3).filter(|node| *node != home).for_each(forward);
     // The first SYN is lost, so the connect is slow.
     let machine = cluster.machine(home);
     machine.sh(&format!("nft 'add chain ip app loss {{ type filter hook prerouting priority -300; }}; add rule ip app loss tcp dport {UNUSED} drop'"));

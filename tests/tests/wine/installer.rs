@@ -53,6 +53,9 @@ fn check_tables(msi: &Path) {
     let action = |name| row(msi, "InstallExecuteSequence", name);
     assert_eq!(action("InstallInitialize"), ["", "1500"]);
     assert_eq!(action("RemoveExistingProducts"), ["", "1501"]);
+    // `StopServices` waits only 30 s, so the wait for jobs must come before it.
+    assert_eq!(action("WaitForJobs"), ["Installed", "1890"]);
+    assert_eq!(action("StopServices")[1], "1900");
     assert_eq!(
         action("DeleteServices"),
         ["NOT UPGRADINGPRODUCTCODE", "2000"]
@@ -154,7 +157,7 @@ fn the_msi_installs_upgrades_and_uninstalls_and_keeps_the_data() {
     );
     msiexec("/i", &new).expect("upgraded");
     let timeout = windows.must(&[&["reg", "query"], &timeout[..]].concat());
-    assert!(timeout.contains(&format!("{:#x}", 80_000)), "{timeout}");
+    assert!(timeout.contains(&format!("{:#x}", 320_000)), "{timeout}");
     let manual = windows
         .path(r"C:\Program Files\ha-agent")
         .join("docs/outages/start-here.md");

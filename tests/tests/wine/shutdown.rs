@@ -46,7 +46,7 @@ fn only_preshutdown_starts_the_drain() {
     });
     job.exchange(100_000).expect("the job begins");
 
-    assert_eq!(windows.shut_down(), Duration::from_secs(75));
+    assert_eq!(windows.shut_down(), Duration::from_secs(315));
     windows.wait_for_agent_to_end();
     has(windows.read(LOG), ANNOUNCEMENT).expect("the agent starts the drain");
 }

@@ -35,9 +35,16 @@ fn a_stop_waits_only_for_the_job(cluster: &mut Cluster) {
     cluster.make_owner(1, BOUND);
     let idle = connect(cluster);
     // Each block of this job is answered at once, and all of them are less than a bulk transfer.
-    let job = stop_during_job(cluster, 100);
+    let mut job = stop_during_job(cluster, 100);
+    let began = Instant::now();
+    wait::until("the idle connection's reset during the job", SOON, || {
+        sleep(Duration::from_millis(200));
+        job.exchange(100).expect("the job continues");
+        take_reset(&idle).then_some(()).ok_or("it is open".into())
+    });
+    let took = began.elapsed();
+    assert_timing!(Latency, took < PROMPTLY, "the reset took {took:?}");
     job.close().expect("the job ends whole");
-    assert_reset("the last job", vec![idle], Instant::now(), PROMPTLY);
     restart_after_prompt_exit(cluster);
 }
 

@@ -15,7 +15,7 @@ use super::connect;
 const JOB_LENGTH: Duration = Duration::from_secs(11);
 /// How long the jobs run before the first stop.
 const HEAD_START: Duration = Duration::from_secs(3);
-/// Much shorter than the 60 s that a stopping agent waits for a job.
+/// Much shorter than the 60 s that a stopping agent waits even for a stalled job.
 const PROMPTLY: Duration = Duration::from_secs(10);
 
 type RunningJob = JoinHandle<io::Result<()>>;

@@ -13,7 +13,7 @@ use super::BOUND;
 
 /// `patch --take-turns` waits for the reboots of two other machines.
 const COMMAND_BOUND: Duration = Duration::from_secs(360);
-/// The jobs take two seconds, so a shutdown must not come near the drain's limit of 60 s.
+/// The jobs take two seconds, so a shutdown must not come near the drain's shortest limit, 60 s.
 const SHUTDOWN_WITHIN: Duration = Duration::from_secs(30);
 
 /// The journal is kept across reboots only if its directory exists.

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use ha_core::routing::jobs::BULK_BYTES;
 use ha_tests::client::Session;
 use ha_tests::cluster::{Cluster, Config, Mode, Plan, Timing};
 use ha_tests::require_root;
@@ -27,6 +28,13 @@ fn connect(cluster: &Cluster) -> Session {
         session.ping().map_err(|e| format!("{e:?}"))?;
         Ok(session)
     })
+}
+
+/// Sends a document, after which the session counts as a job for 30 s. A patch closes an idle one.
+fn start_job(mut session: Session) -> Session {
+    let document = "x".repeat(BULK_BYTES as usize);
+    session.echo(&document).expect("the job begins");
+    session
 }
 
 /// The client's sticky server, as `BACKEND/SERVER`.
@@ -76,7 +84,7 @@ fn the_vip_owner_is_patched_and_its_former_client_is_found() {
     ui.submit(&[("reason", &too_long)]);
     ui.assert_field_error("reason", &too_long);
     ui.inspect("patch-confirm");
-    let mut job = connect(&cluster);
+    let mut job = start_job(connect(&cluster));
     ui.submit(&[("reason", HOSTILE)]);
     // The page's own address moves to another node while the job is open.
     cluster.wait_for_other_owner(number, SOON);
@@ -259,8 +267,8 @@ fn the_commands_empty_every_server_of_a_machine() {
     cluster.reset_on_move();
     cluster.make_owner(1, SOON);
     let client = cluster.topology().client(1);
-    let mut job = Session::open(client, cluster.address_on(9100), SOON).expect("a session");
-    job.ping().expect("an answer");
+    let session = Session::open(client, cluster.address_on(9100), SOON).expect("a session");
+    let mut job = start_job(session);
     std::thread::scope(|scope| {
         let patch = scope.spawn(|| run(&["patch", "node-1"]));
         cluster.wait_for_server("c1", "DRAIN");
@@ -272,7 +280,7 @@ fn the_commands_empty_every_server_of_a_machine() {
     run(&["return", "node-1"]);
     assert_eq!(states(), ["no check", "MAINT", "no check"]);
 
-    let mut job = connect(&cluster);
+    let mut job = start_job(connect(&cluster));
     let server = server_of(&cluster, &cluster.topology().client(1).ip4().to_string());
     let cut = cluster
         .cli(&["patch", &server, "--deadline", "2s"])
@@ -280,6 +288,12 @@ fn the_commands_empty_every_server_of_a_machine() {
     assert!(cut.contains("the deadline closed"), "{cut}");
     assert!(job.ping().is_err());
     assert_eq!(run(&["return", &server])["result"], "in_service");
+
+    // An idle session is closed, long before the deadline.
+    let mut idle = connect(&cluster);
+    let server = format!("terminal-servers/{}", idle.server);
+    assert_eq!(run(&["patch", &server])["result"], "empty");
+    assert!(idle.ping().is_err());
 }
 
 #[test]
