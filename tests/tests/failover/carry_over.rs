@@ -6,6 +6,7 @@ mod pauses;
 mod plain_stop;
 mod random_faults;
 mod restart;
+mod shutdown;
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
