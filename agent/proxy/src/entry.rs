@@ -25,8 +25,8 @@ use ha_core::base::id::ServerId;
 use ha_core::base::sync::lock;
 use ha_core::base::time::{Instant, Timestamp};
 use ha_core::control::tickle::ClientConnection;
-use ha_core::model::Protocol;
 use ha_core::model::proxy_header::ProxiedAddresses;
+use ha_core::model::{Mode, Protocol};
 use ha_core::routing::close::CloseReason;
 use ha_core::routing::counters::SumCounter;
 use ha_core::routing::dispatch::Forward;
@@ -245,6 +245,7 @@ impl SessionEntry {
         now: u32,
     ) {
         self.timers.start_both(forward, now);
+        self.document.set_server(forward.server);
         // Bytes so far belong to the previous server.
         self.flush_bytes();
         let mut link = self.link();
@@ -323,14 +324,24 @@ impl SessionEntry {
     /// Checks the timers of both sides. Returns the milliseconds until the next check and whether
     /// to write a progress entry to the connection history, or the reason to end the session.
     /// `at` is `now` on the boot-time clock.
-    pub(super) fn check_timers(&self, now: u32, at: Instant) -> Result<(u32, bool), CloseReason> {
+    pub(super) fn check_timers(
+        &self,
+        routes: &Routes,
+        now: u32,
+        at: Instant,
+    ) -> Result<(u32, bool), CloseReason> {
         let mut link = self.link();
         let Some(link) = &mut *link else {
             return Ok((HORIZON, false));
         };
         let first = !link.sockets.were_checked();
         self.record_traffic(link, at);
-        let may_hide_upload = link.job.is_unanswered();
+        // An HTTP client gets its error page, and knows that its request has failed.
+        let is_raw = || {
+            self.frontend_in(routes)
+                .is_some_and(|f| f.spec.mode == Mode::Tcp)
+        };
+        let may_hide_upload = link.job.is_unanswered() && is_raw();
         let mut next = self
             .timers
             .check(self.protocol, &mut link.sockets, may_hide_upload, now)?;

@@ -391,7 +391,7 @@ impl Worker {
         view: &View,
         now: Instant,
     ) -> Result<u32, CloseReason> {
-        let (mut next, is_progress_due) = entry.check_timers(self.coarse(), now)?;
+        let (mut next, is_progress_due) = entry.check_timers(&view.routes, self.coarse(), now)?;
         let awaits_reply = entry.review_request(&self.shared, self.coarse(), None);
         if entry.review_document(&self.shared, self.coarse(), now) || awaits_reply {
             next = next.min(REPLY_INTERVAL);

@@ -97,7 +97,7 @@ pub struct PatchArgs {
     #[arg(long, value_name = "LIMIT", num_args = 0..=1, require_equals = true,
           default_missing_value = "4h", value_parser = parse_duration, conflicts_with = "force")]
     pub take_turns: Option<Duration>,
-    /// Empty this machine as its shutdown does: jobs get up to 60 s, and it returns by itself after
+    /// Empty this machine as its shutdown does: jobs get up to 5 minutes, and it returns by itself after
     /// the restart, or after 10 minutes without one
     #[arg(long, conflicts_with_all = ["target", "take_turns", "deadline", "reason", "force"])]
     pub for_reboot: bool,

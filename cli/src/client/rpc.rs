@@ -22,7 +22,7 @@ const HISTORY_TIMEOUT: Duration = Duration::from_secs(15);
 const RECOVER_TIMEOUT: Duration = Duration::from_secs(60);
 /// A busy leader hashes a password slowly, because it does so at low priority.
 const PASSWORD_TIMEOUT: Duration = Duration::from_secs(15);
-/// The agent answers within 65 s, even if jobs are still open.
+/// The agent answers within 5 s after its wait, even if jobs are still open.
 const SHUTDOWN_TIMEOUT: Duration = ha_os::service::JOBS_WAIT.saturating_add(Duration::from_secs(8));
 
 /// The result of `apply`, `diff` and `rollback`.

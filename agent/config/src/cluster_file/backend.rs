@@ -44,7 +44,8 @@ pub struct RawBackend {
     pub on_down: Option<Spanned<String>>,
     /// Timeout of one connection attempt, above 0. Default: `"5s"`.
     pub connect_timeout: Option<Spanned<ConfigDuration>>,
-    /// Idle timeout on the server side. 0 disables it. Default: `"35m"`.
+    /// Idle timeout on the server side, while no data waits for the server. 0 disables it. Default:
+    /// `"35m"`.
     pub server_timeout: Option<ConfigDuration>,
     /// Unless 0, it replaces `server_timeout` once the client has half-closed and the server has
     /// received everything. Default: `0`.

@@ -66,10 +66,13 @@ pub struct Names<'a> {
 impl Names<'_> {
     /// Returns `None` for what a scanner has sent to a port that the site does not use.
     fn cut(&self, job: &Job, node: NodeId, cause: CutCause) -> Option<CutJob> {
-        let is_probe = job.server.is_none()
-            && job.bytes < BULK_BYTES.into()
-            && !has_worked(self.facts, self.routes, job.local);
-        if is_probe {
+        let frontend = self.routes.frontend_at(Protocol::Tcp, job.local);
+        // Nothing is known of the ports of a wide range, so only a negotiated one counts as unused.
+        let is_unused = frontend.is_some_and(|f| {
+            (f.spec.is_standing(job.local.port()) || f.spec.negotiates_ports())
+                && !has_worked(self.facts, self.routes, job.local)
+        });
+        if is_unused && job.server.is_none() && job.bytes < BULK_BYTES.into() {
             return None;
         }
         let history = self.facts.config.journal;
@@ -79,7 +82,6 @@ impl Names<'_> {
         } else {
             history.mask_v6
         };
-        let frontend = self.routes.frontend_at(Protocol::Tcp, job.local);
         let server = job.server.and_then(|id| placement::of(self.facts, id));
         Some(CutJob {
             id: job.id,

@@ -85,6 +85,16 @@ impl Frontend {
         self.forward == ForwardMode::Direct
     }
 
+    /// Whether its protocol tells each client which further port to use.
+    pub fn negotiates_ports(&self) -> bool {
+        let mut ports = NEGOTIATING_PORTS.into_iter();
+        ports.any(|port| self.listeners.contains(&PortRange::tcp(port)))
+    }
+
+    pub fn is_standing(&self, port: u16) -> bool {
+        self.standing_ports().any(|standing| standing == port)
+    }
+
     /// The TCP ports on which the application listens all the time, so that a closed one is a fault.
     /// It opens the others on demand, and the VIP would learn that too late for their client.
     pub fn standing_ports(&self) -> impl Iterator<Item = u16> {
@@ -92,8 +102,7 @@ impl Frontend {
             .listeners
             .iter()
             .filter(|l| l.protocol == Protocol::Tcp);
-        let negotiates = |port: &u16| self.listeners.contains(&PortRange::tcp(*port));
-        let widest = if NEGOTIATING_PORTS.iter().any(negotiates) {
+        let widest = if self.negotiates_ports() {
             1
         } else {
             STANDING_RANGE_MAX

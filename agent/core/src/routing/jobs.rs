@@ -26,6 +26,9 @@ const CLIENT_SILENCE_MAX: Duration = CLIENT_KEEPALIVE.saturating_mul(2);
 pub const JOB_SHOWS_WITHIN: Duration = Duration::from_secs(1);
 /// The time that a server gets for a reply, or for the next part of a download.
 pub const RESPONSE_WAIT: Duration = Duration::from_secs(10);
+/// A document without a reply or a FIN counts as delivered after this time. Some clients keep a raw
+/// connection open for their next job.
+const RECEIPT_WAIT: Duration = Duration::from_secs(300);
 /// A small job moves some bytes at least this often.
 const BLOCK_GAP_MAX: Duration = Duration::from_secs(2);
 /// An older session of small blocks is probably a poller, which would keep a moved client on two
@@ -125,8 +128,13 @@ impl SessionEvidence {
         if self.held_bytes > 0 {
             self.is_bulk_upload || self.has_client_closed || was_unfinished
         } else {
-            self.is_bulk_upload && !self.has_client_closed && self.unanswered_for.is_some()
+            let is_unanswered = self.is_bulk_upload && self.unanswered_for.is_some();
+            !self.has_client_closed && (is_unanswered || self.awaits_receipt())
         }
+    }
+
+    fn awaits_receipt(&self) -> bool {
+        self.is_upload_unanswered && self.has_moved_within(RECEIPT_WAIT)
     }
 
     fn has_moved_within(&self, time: Duration) -> bool {
@@ -277,7 +285,7 @@ impl JobWatch {
             Activity::Uploading
         } else if is_downloading || now < self.download_backlog_until {
             Activity::Downloading
-        } else if seen.is_upload_unanswered {
+        } else if seen.awaits_receipt() {
             Activity::AwaitingReceipt
         } else if awaits_reply || seen.age < JOB_SHOWS_WITHIN {
             Activity::Requesting

@@ -19,6 +19,7 @@ use ha_core::state::cut_jobs::{CutJob, JobId};
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 /// A job that is younger, or has just ended, may be wrong in the other members' lists.
@@ -34,6 +35,8 @@ pub(crate) struct CutJobs {
     ledger: Mutex<CutLedger>,
     /// The last list that was built.
     list: Mutex<JobList>,
+    /// Some member may still have a list with running jobs.
+    has_had_jobs: AtomicBool,
 }
 
 /// The jobs of a list, without their bytes.
@@ -120,6 +123,9 @@ impl<R: Runtime> Consensus<R> {
         };
         // In this order, a job that ends meanwhile is in at least one part of the list.
         let running = machine.running_jobs();
+        self.cut_jobs
+            .has_had_jobs
+            .fetch_or(!running.is_empty(), Relaxed);
         let ended = machine.take_ended_jobs();
         if !ended.is_empty() {
             tracing::debug!(jobs = ended.len(), "jobs have ended unfinished");
@@ -216,9 +222,8 @@ impl<R: Runtime> Consensus<R> {
         while !machine.open_sessions().is_empty() && clock.now() < deadline {
             clock.sleep(ENDED_WITHIN / 20).await;
         }
-        let had_jobs = !lock(&self.cut_jobs.list).running.is_empty();
         let list = self.next_job_list();
-        if list.cut.is_empty() && !had_jobs {
+        if list.cut.is_empty() && !self.cut_jobs.has_had_jobs.load(Relaxed) {
             return None;
         }
         let facts = self.facts();

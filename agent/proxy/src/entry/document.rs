@@ -3,7 +3,9 @@
 
 use super::{ServerLink, SessionEntry, Side};
 use crate::shared::Shared;
+use crate::tcp::relay::TRAILER;
 use crate::tcp::state::{StreamHandle, is_draining};
+use ha_core::base::id::ServerId;
 use ha_core::base::time::Instant;
 use ha_core::control::cut_jobs::{Job, cause_of};
 use ha_core::model::Protocol;
@@ -23,6 +25,8 @@ pub(crate) struct Document {
     /// The session is in [`OpenJobs`](crate::open_jobs::OpenJobs).
     is_listed: AtomicBool,
     has_ended: AtomicBool,
+    /// One more than the ID of the last server, or 0. An HTTP session leaves its server before it ends.
+    server: AtomicU32,
     /// What the proxy read while the job had no server, and has not written yet.
     unsent: AtomicU32,
     /// The bytes that the server had taken at the last review, modulo 2³².
@@ -34,6 +38,10 @@ pub(crate) struct Document {
 impl Document {
     pub(crate) fn is_listed(&self) -> bool {
         self.is_listed.load(Relaxed)
+    }
+
+    pub(super) fn set_server(&self, server: ServerId) {
+        self.server.store(server.0.wrapping_add(1), Relaxed);
     }
 
     pub(crate) fn set_unsent(&self, bytes: usize) {
@@ -64,7 +72,12 @@ impl SessionEntry {
             },
             client: self.client().ip(),
             local: self.local,
-            server: self.held_server(),
+            server: self
+                .document
+                .server
+                .load(Relaxed)
+                .checked_sub(1)
+                .map(ServerId),
             bytes: sent.max(self.bytes(Side::Server)),
         }
     }
@@ -130,7 +143,7 @@ impl SessionEntry {
             Duration::from_millis(now.wrapping_sub(document.taken_at.load(Relaxed)).into());
         let waiting = WaitingJob {
             local: self.local,
-            bytes: seen.held_bytes.into(),
+            bytes: u64::from(seen.held_bytes).min(self.job(unread).bytes),
             waited,
         };
         shared
@@ -145,14 +158,25 @@ impl SessionEntry {
             link.sockets.socket(Side::Client),
             link.sockets.socket(Side::Server),
         );
-        let queued = server.map_or(0, |socket| socket.send_queue().bytes.min(SEND_QUEUE_MAX));
+        let queue = server.map(|socket| (socket.send_queue(), socket.hides_queued_bytes()));
+        let is_complete = self.timers.is_half_closed(Side::Server);
+        let queued = match queue {
+            // After a reset, Windows does not tell what had arrived.
+            Some((queue, true)) if queue.closed => 0,
+            // A server that has replied may close without waiting for a last message.
+            Some((queue, _))
+                if is_complete && queue.bytes <= TRAILER && self.bytes(Side::Server) > 0 =>
+            {
+                0
+            }
+            Some((queue, _)) => queue.bytes.min(SEND_QUEUE_MAX),
+            None => 0,
+        };
         let unread = client.map_or(0, StreamHandle::unread);
+        let unsent = self.document.unsent.load(Relaxed);
         SessionEvidence {
-            held_bytes: queued
-                .saturating_add(unread)
-                .saturating_add(self.document.unsent.load(Relaxed)),
-            has_client_closed: self.timers.is_half_closed(Side::Server)
-                && self.bytes(Side::Client) > 0,
+            held_bytes: queued.saturating_add(unread).saturating_add(unsent),
+            has_client_closed: is_complete && self.bytes(Side::Client) > 0,
             ..self.evidence(link, now, at)
         }
     }
@@ -218,12 +242,14 @@ impl SessionEntry {
         let is_cut = match reason {
             // A client that has sent everything may leave. Its server can still fail after that.
             CloseReason::ClientAbort => {
-                let is_lost =
-                    seen.has_client_closed && queue.is_some_and(|q| q.closed && q.bytes > 0);
+                let has_failed = queue.is_some_and(|queue| queue.closed);
+                let is_lost = seen.has_client_closed
+                    && has_failed
+                    && (seen.held_bytes > 0 || past.was_waiting);
                 return is_lost.then_some(CloseReason::ServerAbort);
             }
             // A server that resets after its reply has had the whole document.
-            CloseReason::ServerAbort => seen.is_upload_pending(past.was_listed),
+            CloseReason::ServerAbort => past.was_waiting || seen.is_upload_pending(past.was_listed),
             // The kernel delivers a complete upload by itself, unless its server takes nothing.
             CloseReason::LeaseEnded | CloseReason::Shutdown
                 if seen.has_client_closed && queue.is_some_and(is_draining) =>

@@ -40,7 +40,7 @@ const ONE_SEGMENT: usize = 512;
 const ROUNDS: usize = 8;
 /// Peers commonly close without waiting for a last message such as the TLS `close_notify`. Once
 /// both sides have closed, losing up to this many bytes does not count as an abort.
-const TRAILER: u32 = 128;
+pub(crate) const TRAILER: u32 = 128;
 
 /// How to close the sockets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -264,6 +264,7 @@ impl Direction {
             let is_upload = complete && self.from == Side::Client;
             if is_upload {
                 finish_upload(to);
+                worker.note_half_close(entry, Side::Server);
             }
             let stall_limit = if complete {
                 Duration::ZERO

@@ -194,12 +194,11 @@ impl Session {
         };
         // When this node stops serving, the kernel still delivers a complete upload.
         let node_stops = matches!(reason, CloseReason::LeaseEnded | CloseReason::Shutdown);
+        let is_complete = self.entry.timers().is_half_closed(Side::Server);
+        let is_queued = is_draining(server.handle().send_queue());
         // A busy server may not have read the job that it has acknowledged, and a reset would discard it.
-        let is_overdue = matches!(
-            reason,
-            CloseReason::ServerTimeout | CloseReason::ClientTimeout
-        ) && self.entry.timers().is_half_closed(Side::Server);
-        if !is_overdue && (!node_stops || !is_draining(server.handle().send_queue())) {
+        let keeps_job = if is_queued { node_stops } else { is_complete };
+        if !keeps_job {
             server.reset_on_close();
         }
     }

@@ -2,6 +2,7 @@
 
 mod bindings;
 mod counters;
+mod documents;
 mod jobs;
 mod lease;
 mod packet;
@@ -22,6 +23,11 @@ crate::packet_lab::repeat_in_packet_mode! {
     relay::a_reset_is_forwarded_in_both_directions,
     relay::an_answer_given_while_the_client_still_sends_arrives,
     relay::a_half_close_starts_the_fin_timeout,
+    documents::a_printer_without_paper_outlasts_the_idle_timeouts,
+    documents::a_waiting_job_arrives_after_its_client_has_sent_everything_and_reset,
+    documents::only_an_unfinished_document_is_noted_as_cut,
+    documents::a_server_that_resets_in_the_middle_of_a_job_cuts_it,
+    documents::only_an_idle_session_whose_request_is_answered_is_closed,
     jobs::a_down_server_keeps_its_jobs_and_loses_its_other_sessions,
     jobs::maintenance_ends_a_job_on_a_down_server,
     jobs::a_session_pauses_in_both_directions_and_resumes,

@@ -59,44 +59,30 @@ fn note(site: &Site, entry: &Entry, device: usize, habit: Habit, is_lost: bool) 
     }
 }
 
-/// Whether the machine or its agent failed, or could not be reached, at some time in a period.
-fn was_away(site: &Site, node: usize, from: u64, until: u64) -> bool {
+/// When the machine or its agent first failed, or could not be reached, in a period.
+fn away_at(site: &Site, node: usize, from: u64, until: u64) -> Option<u64> {
     use Trouble::*;
     site.machine(node, |m| {
-        let mut troubles = m.troubles_since(from).filter(|e| e.began_at <= until);
-        troubles.any(|e| matches!(e.trouble, Off | AgentCrashed | Frozen | Unplugged))
-    })
-}
-
-/// When the owner last went away during a connection's life, or just after it.
-fn lost_contact_at(site: &Site, end: End) -> Option<u64> {
-    use Trouble::*;
-    site.machine(end.owner, |m| {
-        let troubles = m.troubles_since(end.began_at);
+        let troubles = m.troubles_since(from).filter(|e| e.began_at <= until);
         let away =
             troubles.filter(|e| matches!(e.trouble, Off | AgentCrashed | Frozen | Unplugged));
-        away.map(|e| e.began_at)
-            .filter(|at| *at <= end.at + RECORDED_WITHIN)
-            .min()
+        away.map(|e| e.began_at).min()
     })
 }
 
-/// Whether the list of the job's node could be wrong: the job began or ended just before that node
-/// went away, or another node was away too.
+/// Whether the list of the job's node could be wrong or lost: the job began or ended at `changed_at`,
+/// just before that node went away, or a second node went away before the cluster could record it.
 fn is_list_uncertain(site: &Site, end: End, changed_at: u64) -> bool {
-    let Some(lost_at) = lost_contact_at(site, end) else {
+    let recorded_by = end.at + RECORDED_WITHIN;
+    let Some(lost_at) = away_at(site, end.owner, end.began_at, recorded_by) else {
         return false;
     };
+    let without_quorum_until = site.with(|m| m.judge.quorum_lost_at).unwrap_or(0);
+    let from = lost_at.min(end.at).saturating_sub(SHARED_WITHIN);
+    let until = recorded_by.max(without_quorum_until);
     let mut others = site.nodes().filter(|node| *node != end.owner);
     lost_at < changed_at + SHARED_WITHIN
-        || others.any(|node| {
-            was_away(
-                site,
-                node,
-                lost_at.min(end.at).saturating_sub(SHARED_WITHIN),
-                now(),
-            )
-        })
+        || others.any(|node| away_at(site, node, from, until).is_some())
 }
 
 /// Call once the site has been repaired for [`RECORDED_WITHIN`].

@@ -17,7 +17,7 @@ impl Situation<'_> {
                     continue;
                 };
                 // Only a scanner sends to a standing port that has never worked.
-                let is_standing = frontend.spec.standing_ports().any(|p| p == local.port());
+                let is_standing = frontend.spec.is_standing(local.port());
                 if is_standing && !has_worked(self.facts, self.routes, *local) {
                     continue;
                 }

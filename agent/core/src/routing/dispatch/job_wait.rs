@@ -28,10 +28,7 @@ impl Dispatch {
         let route = self.route.as_ref()?;
         let is_raw = self.protocol == Protocol::Tcp && route.mode == Mode::Tcp;
         let frontend = view.routes.frontend_at(self.protocol, self.local)?;
-        let is_standing = frontend
-            .spec
-            .standing_ports()
-            .any(|p| p == self.local.port())
+        let is_standing = frontend.spec.is_standing(self.local.port())
             || route.backend.servers.iter().all(|s| s.port.is_some());
         let lacks_server = match reason {
             CloseReason::NoServer | CloseReason::Resources => true,

@@ -207,11 +207,11 @@ fn a_former_owner_waits_for_a_small_job_but_only_a_minute_for_a_poller() {
 
 #[test]
 fn a_stop_waits_for_the_reply_to_a_document_that_lies_in_a_busy_server() {
-    let unanswered = |_, seen: &mut SessionEvidence| {
+    let unanswered = |second, seen: &mut SessionEvidence| {
         seen.is_upload_unanswered = true;
-        seen.unanswered_for = Some(Duration::from_secs(40));
+        seen.unanswered_for = Some(Duration::from_secs(40 + second));
     };
-    assert_eq!(ends_at(Occasion::Stop, unanswered), None);
+    assert_eq!(ends_at(Occasion::Stop, unanswered), Some(260));
     assert_eq!(reset_at(unanswered), Some(0));
 }
 

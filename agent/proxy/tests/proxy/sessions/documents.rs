@@ -65,7 +65,12 @@ pub async fn a_waiting_job_arrives_after_its_client_has_sent_everything_and_rese
     let mut client = connect(front).await;
     in_time(client.write_all(&vec![7; SIZE])).await;
     in_time(client.shutdown()).await;
-    let is_read = || lab.proxy.running_jobs().iter().any(|job| job.bytes == SIZE as u64);
+    let is_read = || {
+        lab.proxy
+            .running_jobs()
+            .iter()
+            .any(|job| job.bytes == SIZE as u64)
+    };
     until("the job is in memory", is_read).await;
     assert_eq!(lab.proxy.waiting_jobs()[&front].jobs, 1);
     // The FIN follows the last bytes.
@@ -117,12 +122,23 @@ pub async fn only_an_idle_session_whose_request_is_answered_is_closed() {
     let (mut answered, mut its_server) = open(&listener, front, b"status?").await;
     in_time(its_server.write_u8(1)).await;
     in_time(answered.read_u8()).await;
-    let _others = [open(&listener, front, b"status?").await, open(&listener, front, &JOB).await];
-    let is_idle = || lab.proxy.open_sessions().iter().any(|s| s.state == SessionState::Idle);
+    let _others = [
+        open(&listener, front, b"status?").await,
+        open(&listener, front, &JOB).await,
+    ];
+    let is_idle = || {
+        lab.proxy
+            .open_sessions()
+            .iter()
+            .any(|s| s.state == SessionState::Idle)
+    };
     until("a session is idle", is_idle).await;
     let all = BTreeSet::from_iter(lab.proxy.open_sessions().iter().map(|s| s.connection));
     lab.proxy.close_idle(&all);
     expect_reset(&mut answered).await;
-    until("two sessions remain", || lab.proxy.open_sessions().len() == 2).await;
+    until("two sessions remain", || {
+        lab.proxy.open_sessions().len() == 2
+    })
+    .await;
     assert_eq!(ended(&lab), []);
 }
