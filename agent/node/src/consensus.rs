@@ -25,6 +25,7 @@ pub mod peer_addresses;
 pub mod recovery;
 mod replica_wait;
 pub mod revert_guard;
+pub(crate) mod shutdown;
 mod takeover;
 pub mod terms;
 mod ticks;
@@ -106,7 +107,7 @@ pub struct Consensus<R: Runtime> {
     history: Arc<HistoryGuard<R>>,
     pub(crate) backlog: Arc<backlog::Backlog>,
     carry_over: Arc<CarryOver>,
-    pub(crate) shutdown: Arc<crate::shutdown::Shutdown>,
+    pub(crate) shutdown: Arc<shutdown::Shutdown>,
     host: Arc<emptying::Host>,
     cut_jobs: Arc<cut_jobs::CutJobs>,
 }

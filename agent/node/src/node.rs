@@ -302,10 +302,19 @@ impl<R: Runtime> Node<R> {
     }
 
     fn start_job_tasks(&self) {
-        let emptying = self.consensus.clone().run_emptying(self.driver.clone());
+        let driver = self.driver.clone();
+        let emptying = self
+            .consensus
+            .clone()
+            .run_emptying(move |event| driver.send(event));
         let tasks = &self.env.tasks;
         tasks.spawn_background("emptying", self.essential(Box::pin(emptying)));
-        let cut_jobs = self.consensus.clone().run_cut_jobs(self.driver.clone());
+        let driver = self.driver.clone();
+        let leader = move |now| -> Boxed<Option<NodeId>> {
+            let driver = driver.clone();
+            Box::pin(async move { driver.ask(move |c| c.heard_leader(now)).await.flatten() })
+        };
+        let cut_jobs = self.consensus.clone().run_cut_jobs(Box::new(leader));
         tasks.spawn_background("cut-jobs", self.essential(Box::pin(cut_jobs)));
     }
 

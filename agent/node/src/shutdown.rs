@@ -12,6 +12,7 @@ mod peers;
 
 use crate::consensus::Consensus;
 use crate::consensus::emptying::{POLL, ends_at};
+use crate::consensus::shutdown::{Announcement, Wait};
 use crate::consensus::types::Runtime;
 use crate::driver::DriverHandle;
 use ha_core::base::sync::lock;
@@ -20,15 +21,12 @@ use ha_core::control::controller::{Controller, Event, HandoverReason, Urgency};
 use ha_core::control::emptying::{ALONE_WAIT, Path, Reviewed, WaitLimit, has_other_server};
 use ha_core::routing::jobs::JobCount;
 use peers::PeerJobs;
-use std::sync::Mutex;
 use std::time::Duration;
 
 /// How long the leader may take to record the announcement or to hand over.
 const PEER_WAIT: Duration = Duration::from_secs(3);
 /// In a shutdown, the service manager stops the agent this soon after the wait.
 const STOP_FOLLOWS_WITHIN: Duration = Duration::from_secs(15);
-/// A machine takes clients again if no shutdown follows its wait within this time.
-const EXPIRES_AFTER: Duration = Duration::from_secs(600);
 
 /// The result of [`Consensus::prepare_shutdown`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,49 +53,7 @@ impl Preparation {
     }
 }
 
-/// The announcement of a shutdown, and the stop of the agent.
-#[derive(Default)]
-pub(crate) struct Shutdown {
-    announced: Mutex<Option<Announcement>>,
-    stop: Mutex<Option<Wait>>,
-}
-
-#[derive(Clone, Copy)]
-struct Announcement {
-    wait: Wait,
-    ended_at: Option<Instant>,
-    /// Without quorum, nothing can keep new clients away.
-    is_withdrawn: bool,
-}
-
-#[derive(Clone, Copy)]
-struct Wait {
-    limit: WaitLimit,
-    /// The sessions that were open at this time count.
-    since: Instant,
-}
-
 impl<R: Runtime> Consensus<R> {
-    /// The flag for this node's report.
-    pub(crate) fn is_shutting_down(&self) -> bool {
-        let now = self.env.clock.now();
-        let announced = lock(&self.shutdown.announced).filter(|a| !a.is_withdrawn);
-        announced.is_some_and(|a| a.ended_at.is_none_or(|at| now < at + EXPIRES_AFTER))
-    }
-
-    pub(crate) fn is_stopping(&self) -> bool {
-        lock(&self.shutdown.stop).is_some()
-    }
-
-    /// Whether the sessions through this node are about to end with its agent.
-    pub(crate) fn is_leaving(&self) -> bool {
-        self.is_stopping() || self.is_shutting_down()
-    }
-
-    pub fn cancel_shutdown(&self) {
-        *lock(&self.shutdown.announced) = None;
-    }
-
     /// Empties this machine, for at most `limit`. Call it while the applications still run.
     pub async fn prepare_shutdown(&self, driver: &DriverHandle, limit: Duration) -> Preparation {
         tracing::info!(

@@ -10,6 +10,8 @@ mod balance;
 mod certificates;
 mod checks;
 mod clocks;
+#[path = "../../proxy/tests/proxy/sessions/documents.rs"]
+mod documents;
 mod faults;
 mod files;
 #[path = "../../proxy/tests/proxy/sessions/jobs.rs"]

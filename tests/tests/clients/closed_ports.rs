@@ -9,7 +9,7 @@ use ha_tests::cluster::Cluster;
 use ha_tests::process::Process;
 use ha_tests::scenario::SOON;
 use ha_tests::system::System as _;
-use ha_tests::{require_root, servers};
+use ha_tests::{require_root, servers, wait};
 
 const NODES: [u8; 3] = [1, 2, 3];
 const USED: u16 = 9100;
@@ -44,15 +44,20 @@ fn only_a_port_that_has_worked_alerts_after_a_restart() {
     cluster.wait_for_refusal(UNUSED);
     cluster.wait_for_conditions("port-down", &[&format!("front:{USED} crit")], BOUND);
     assert_serves(&cluster, PORT);
+    let has_event = |port| {
+        let events = cluster.cli(&["events"]).expect("the events");
+        events.contains(&format!("port {port} no longer accepts"))
+    };
+    wait::until("the alert", SOON, || {
+        has_event(USED).then_some(()).ok_or("no event".to_owned())
+    });
 
     // The alert must end although no client has tried the port.
     let _printers = start_printers(&cluster);
     cluster.wait_for_conditions("port-down", &[], BOUND);
     assert_serves(&cluster, USED);
     cluster.wait_for_refusal(UNUSED);
-    let events = cluster.cli(&["events"]).expect("the events");
-    let has_event = |port| events.contains(&format!("port {port} no longer accepts"));
-    assert!(has_event(USED) && !has_event(UNUSED), "{events}");
+    assert!(!has_event(UNUSED));
 }
 
 fn start_printers(cluster: &Cluster) -> [Process; 3] {

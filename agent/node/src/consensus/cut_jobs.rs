@@ -3,7 +3,6 @@
 
 use super::Consensus;
 use super::types::Runtime;
-use crate::driver::DriverHandle;
 use crate::environment::{Boxed, Call, CallTarget};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
@@ -11,7 +10,6 @@ use ha_core::base::id::NodeId;
 use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
 use ha_core::base::version::{CURRENT, RecordVersion};
-use ha_core::control::controller::Controller;
 use ha_core::control::cut_jobs::{CutLedger, JobList, Names, Silence};
 use ha_core::routing::jobs::REVIEW_EVERY;
 use ha_core::state::command::Command;
@@ -39,6 +37,9 @@ pub(crate) struct CutJobs {
     has_had_jobs: AtomicBool,
 }
 
+/// Asks the controller for the leader whose leases this node gets at that time.
+pub(crate) type AskLeader = dyn Fn(Instant) -> Boxed<Option<NodeId>> + Send + Sync;
+
 /// The jobs of a list, without their bytes.
 type Content = [Vec<JobId>; 2];
 
@@ -62,15 +63,15 @@ impl Feed {
 
 impl<R: Runtime> Consensus<R> {
     /// Runs until the process exits.
-    pub(crate) async fn run_cut_jobs(self, driver: DriverHandle) {
-        tokio::join!(self.share_jobs(&driver), self.record_jobs());
+    pub(crate) async fn run_cut_jobs(self, leader: Box<AskLeader>) {
+        tokio::join!(self.share_jobs(&*leader), self.record_jobs());
     }
 
-    async fn share_jobs(&self, driver: &DriverHandle) {
+    async fn share_jobs(&self, leader: &AskLeader) {
         let mut feeds = BTreeMap::<NodeId, Feed>::new();
         let mut calls = FuturesUnordered::new();
         loop {
-            self.judge_silent_peers(driver).await;
+            self.judge_silent_peers(leader).await;
             let (list, now, facts) = (self.next_job_list(), self.env.clock.now(), self.facts());
             let running = list.running.iter().map(|job| job.id).collect();
             let content: Content = [running, list.cut.iter().map(|job| job.id).collect()];
@@ -165,16 +166,13 @@ impl<R: Runtime> Consensus<R> {
         received.ok_or_else(|| io::Error::other("this node is starting"))
     }
 
-    async fn judge_silent_peers(&self, driver: &DriverHandle) {
+    async fn judge_silent_peers(&self, leader: &AskLeader) {
         let busy = lock(&self.cut_jobs.ledger).busy_peers();
         let owns_vip = self
             .machine()
             .is_some_and(|(machine, _)| machine.owns_vip());
         for node in busy {
-            let now = self.env.clock.now();
-            let leader =
-                move |c: &Controller| c.raft().leader.filter(|leader| c.follows(*leader, now));
-            let silence = match driver.ask(leader).await.flatten() {
+            let silence = match leader(self.env.clock.now()).await {
                 _ if owns_vip => Silence::Telling,
                 Some(leader) if leader == node => Silence::Telling,
                 Some(_) => Silence::LeftToOwner,

@@ -4,7 +4,6 @@
 use super::Consensus;
 use super::carry_over::blocking;
 use super::types::Runtime;
-use crate::driver::DriverHandle;
 use crate::environment::{Call, CallTarget, SelfCheck};
 use ha_core::base::id::NodeId;
 use ha_core::base::sync::lock;
@@ -111,7 +110,7 @@ impl<R: Runtime> Consensus<R> {
     }
 
     /// Reviews the sessions for as long as anything is being emptied. Runs until the process exits.
-    pub(crate) async fn run_emptying(self, driver: DriverHandle) {
+    pub(crate) async fn run_emptying(self, send_event: impl Fn(Event)) {
         let mut targets = Targets::default();
         let mut was_active = false;
         loop {
@@ -129,12 +128,12 @@ impl<R: Runtime> Consensus<R> {
                     .await;
                 // Without the former owner's list, a drain would look empty.
                 let is_known = !self.carry_over().next_owner.awaits_list();
-                driver.send(Event::Emptied(
+                send_event(Event::Emptied(
                     emptied.filter(|_| is_known).unwrap_or_default(),
                 ));
             } else if was_active {
                 *lock(&self.host.reviews) = Default::default();
-                driver.send(Event::Emptied(Emptied::default()));
+                send_event(Event::Emptied(Emptied::default()));
             }
             was_active = is_active;
             self.env.clock.rest(POLL).await;

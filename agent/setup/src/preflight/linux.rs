@@ -127,7 +127,7 @@ fn clock(_: &PreflightContext) -> CheckOutcome {
         Ok(true) => CheckOutcome::ok("the wall clock is synchronised"),
         Ok(false) => CheckOutcome::warning(
             "the wall clock is not synchronised",
-            "run chrony or systemd-timesyncd, or event times and drain deadlines will be wrong, and an error of over a day can make the nodes reject each other",
+            "run chrony or systemd-timesyncd, or event times and maintenance windows will be wrong, and an error of over a day can make the nodes reject each other",
         ),
         // The systemd unit denies access to the clock.
         Err(error) => CheckOutcome::skipped(&error.to_string()),

@@ -24,7 +24,7 @@ const ROUND_TRIP_MAX: Duration = Duration::from_millis(100);
 const ROUND_TRIP_LAN: Duration = Duration::from_millis(20);
 /// A certificate is valid from one day before it was issued.
 const CERTIFICATE_SKEW_MAX_MS: u64 = 86_400_000;
-/// The acceptable clock skew in milliseconds. Skew shifts event times and drain deadlines.
+/// The acceptable clock skew in milliseconds. Skew shifts event times and maintenance windows.
 const SKEW_MAX_MS: u64 = 1000;
 
 const MEMBER: &str = "member";

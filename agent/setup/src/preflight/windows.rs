@@ -139,7 +139,7 @@ fn domain(facts: &WindowsFacts) -> CheckOutcome {
 }
 
 fn clock(facts: &WindowsFacts) -> CheckOutcome {
-    const EFFECT: &str = "or event times and drain deadlines will be wrong, and an error of over a day can make the nodes reject each other";
+    const EFFECT: &str = "or event times and maintenance windows will be wrong, and an error of over a day can make the nodes reject each other";
     match &facts.synchronised {
         Ok(true) => CheckOutcome::ok("the wall clock is synchronised"),
         _ if facts.time_service_disabled => CheckOutcome::warning(

@@ -300,9 +300,12 @@ impl Controller {
         disks::awaits_former_owner(&context_of!(self), now, carried_job_at)
     }
 
-    /// Whether `node` leads, and this node still gets its leases.
-    pub fn follows(&self, node: NodeId, now: Instant) -> bool {
-        self.inputs.raft.leader == Some(node) && self.hears(node, now)
+    /// The leader, while this node gets its leases.
+    pub fn heard_leader(&self, now: Instant) -> Option<NodeId> {
+        self.inputs
+            .raft
+            .leader
+            .filter(|leader| self.hears(*leader, now))
     }
 
     /// Whether an agent that began to stop at `since` must keep running, so that the leader learns

@@ -1,6 +1,7 @@
 //! Which jobs a node names, and when.
 
 use super::*;
+use crate::model::VirtualIp;
 use crate::state::ClusterState;
 use crate::state::command::Command;
 use crate::state::overlay::Overlay;
@@ -20,6 +21,13 @@ impl Site {
         let mut state = three_members();
         let mut config = config(vec![backend("b", vec![server(1)])]);
         config.frontends = vec![frontend("print", "b", 9100)];
+        config.virtual_ips = vec![VirtualIp {
+            name: "v".into(),
+            address: [10, 0, 0, 100].into(),
+            prefix: 24,
+            routing: Default::default(),
+            floating: Default::default(),
+        }];
         apply(&mut state, configure(config));
         let routes = Routes::from_facts(&state.facts, &Overlay::default());
         Site {

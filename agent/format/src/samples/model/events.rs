@@ -137,7 +137,8 @@ fn condition_kinds(at: RecordVersion) -> impl Iterator<Item = ConditionKind> {
     let tracked = match at.0 {
         ..5 => 17,
         5 => 20,
-        6.. => ConditionKind::TRACKED.len(),
+        6 => 24,
+        7.. => ConditionKind::TRACKED.len(),
     };
     ConditionKind::TRACKED
         .into_iter()
@@ -196,7 +197,6 @@ pub(super) fn typed(at: RecordVersion) -> Vec<TypedEvent> {
             cause,
             place: node,
         });
-        all.push(condition(ConditionKind::JobsWaiting));
     }
     all.retain(|_| at >= RecordVersion(3));
     let owned = |event: &TypedEvent<&str>| event.map(|text| (*text).to_owned());

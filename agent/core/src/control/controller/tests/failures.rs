@@ -30,7 +30,7 @@ impl Site {
         }]);
         let mut service = frontend("f", "b", CHECKED);
         let range = PortRange {
-            last: IN_RANGE + 5,
+            last: IN_RANGE + 1,
             ..PortRange::tcp(IN_RANGE)
         };
         service.listeners.extend([PortRange::tcp(RAW), range]);
@@ -99,6 +99,12 @@ impl Site {
     fn report_closed(&mut self, servers: &[ServerId], port: u16) {
         Arc::make_mut(&mut self.0.healthy).closed_ports =
             servers.iter().map(|id| (*id, [port].into())).collect();
+        self.run(100);
+    }
+
+    fn report_absent(&mut self, port: u16) {
+        Arc::make_mut(&mut self.0.healthy).absent_ports =
+            SERVERS.iter().map(|id| (*id, [port].into())).collect();
         self.run(100);
     }
 
@@ -173,16 +179,53 @@ fn connects_that_time_out_neither_delay_nor_multiply_the_probes() {
 }
 
 #[test]
-fn an_unused_port_a_range_and_a_client_address_prove_nothing() {
+fn an_absent_port_of_a_range_fails_only_if_the_cluster_knows_that_it_has_worked() {
+    let mut site = Site::new(Source::Auto);
+    site.report_absent(IN_RANGE);
+    site.run(3000);
+    assert_eq!(site.outage(), None);
+    let worked = [("b".to_owned(), [IN_RANGE].into())].into();
+    site.0.applied(Command::RecordWorkingPorts(worked));
+    let outage = Availability::PortsDown([(IN_RANGE, site.now())].into());
+    site.run(3000);
+    assert_eq!(site.outage(), Some(outage));
+}
+
+#[test]
+fn a_port_that_a_client_has_used_is_recorded_once() {
+    let mut site = Site::new(Source::Auto);
+    site.connect(&SERVERS, IN_RANGE, true);
+    let worked = [("b".to_owned(), [CHECKED, IN_RANGE].into())].into();
+    let record = Command::RecordWorkingPorts(worked);
+    let proposals = |site: &mut Site| {
+        let mut actions = Vec::new();
+        for _ in 0..30 {
+            let due = site.0.wait(100);
+            site.0.answer_all(&[1, 2, 3], sent(&due).unwrap());
+            actions.extend(due);
+        }
+        actions.retain(|action| matches!(action, Action::Propose(Command::RecordWorkingPorts(_))));
+        actions
+    };
+    assert_eq!(
+        proposals(&mut site).last(),
+        Some(&Action::Propose(record.clone()))
+    );
+    site.0.applied(record);
+    assert_eq!(proposals(&mut site), []);
+}
+
+#[test]
+fn an_unused_port_and_a_client_address_prove_nothing() {
     for (source, port, has_worked) in [
         (Source::Auto, RAW, false),
-        (Source::Auto, IN_RANGE, true),
+        (Source::Auto, IN_RANGE, false),
         (Source::ClientIp, RAW, true),
     ] {
         let mut site = Site::new(source);
         site.connect(&SERVERS, port, has_worked);
         site.connect(&SERVERS, port, false);
-        site.report_closed(&SERVERS, IN_RANGE);
+        site.report_absent(IN_RANGE);
         assert_eq!(site.run(3000), 0);
         assert_eq!(site.outage(), None, "{source:?} {port}");
     }
