@@ -29,6 +29,7 @@ use ha_core::model::{ClusterConfig, PortRange, VirtualIp};
 use ha_core::routing::clientip::{ClientIpConfig, ClientIpProblem};
 use ha_core::routing::close::CloseReason;
 use ha_core::routing::direct::{DirectConnection, DirectPlan, SeenClient, StickyChange};
+use ha_core::routing::jobs::LocalTraffic;
 use ha_core::routing::refusal::RefusedPorts;
 use ha_core::routing::waiting::WaitingJobs;
 use ha_core::state::Facts;
@@ -412,9 +413,9 @@ pub trait SelfCheck: Send + Sync + 'static {
     fn waiting_jobs(&self) -> BTreeMap<SocketAddr, WaitingJobs> {
         BTreeMap::new()
     }
-    /// The connections to the local ports of the virtual IPs, and whether each is a job. Blocks.
-    fn local_connections(&self, _facts: &Facts) -> BTreeMap<ClientConnection, bool> {
-        BTreeMap::new()
+    /// The connections to the local ports of the virtual IPs, with their traffic. Blocks.
+    fn local_connections(&self, _facts: &Facts) -> Vec<(ClientConnection, Option<LocalTraffic>)> {
+        Vec::new()
     }
     /// The node's trusted CAs and its own certificate.
     fn credentials(&self) -> Credentials;

@@ -318,6 +318,7 @@ impl Worker {
         sockets: [SocketWatch; 2],
     ) {
         entry.attach_server(server, forward, sockets, self.coarse());
+        entry.end_wait(&self.shared);
         self.sweep.watch(entry, self.coarse());
     }
 

@@ -17,6 +17,7 @@ use ha_core::control::owner_probe::Polling;
 use ha_core::control::tickle::ClientConnection;
 use ha_core::control::vip_probe::VipObservation;
 use ha_core::routing::close::CloseReason;
+use ha_core::routing::jobs::LocalTraffic;
 use ha_core::routing::waiting::WaitingJobs;
 use ha_core::state::Facts;
 use ha_core::state::trust::Credentials;
@@ -149,11 +150,11 @@ impl SelfCheck for HostCheck {
         self.proxy.waiting_jobs()
     }
 
-    fn local_connections(&self, facts: &Facts) -> BTreeMap<ClientConnection, bool> {
+    fn local_connections(&self, facts: &Facts) -> Vec<(ClientConnection, Option<LocalTraffic>)> {
         if !self.owns_vip() {
-            return BTreeMap::new();
+            return Vec::new();
         }
-        super::local_connections::classify(facts)
+        super::local_connections::list(facts)
     }
 
     fn credentials(&self) -> Credentials {

@@ -5,11 +5,10 @@ use ha_api::context::Context;
 use ha_core::control::controller::Event;
 use ha_core::control::tickle::ClientConnection;
 use ha_core::model::{AdminState, PortRange};
-use ha_core::routing::jobs::is_local_job;
+use ha_core::routing::jobs::LocalTraffic;
 use ha_core::routing::view::View;
 use ha_core::state::Facts;
 use ha_node_host::platform::connections_to;
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,12 +48,9 @@ fn draining_ports(cx: &Context, facts: &Facts) -> Option<Vec<(IpAddr, Vec<PortRa
     is_draining.then(|| local_ports(facts))
 }
 
-/// Each connection, and whether it is a job. If they cannot be listed, a stop waits for none.
-pub(super) fn classify(facts: &Facts) -> BTreeMap<ClientConnection, bool> {
-    let open = connections_to(&local_ports(facts)).unwrap_or_default();
-    open.into_iter()
-        .map(|(connection, idle_for)| (connection, is_local_job(idle_for)))
-        .collect()
+/// If the connections cannot be listed, a stop waits for none.
+pub(super) fn list(facts: &Facts) -> Vec<(ClientConnection, Option<LocalTraffic>)> {
+    connections_to(&local_ports(facts)).unwrap_or_default()
 }
 
 fn local_ports(facts: &Facts) -> Vec<(IpAddr, Vec<PortRange>)> {

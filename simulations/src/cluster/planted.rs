@@ -80,6 +80,8 @@ pub enum Planted {
     ShutdownCutsJobs,
     /// An idle connection to an emptied machine stays open.
     KeepsIdleConnections,
+    /// A shutdown waits for a moment at which no session is a job.
+    ForgetsIdleSessions,
     /// The proxy tells nobody of its jobs.
     HidesCutJobs,
     /// A machine that shuts down keeps getting new jobs.

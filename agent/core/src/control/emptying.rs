@@ -20,7 +20,10 @@ pub use targets::{Emptied, Targets, has_other_server};
 use crate::base::id::{NodeId, ServerId};
 use crate::base::time::{Instant, PAUSED_AFTER};
 use crate::control::tickle::ClientConnection;
-use crate::routing::jobs::{BULK_BYTES, JOB_SHOWS_WITHIN, JobCount, SILENCE_MAX};
+use crate::routing::jobs::{
+    BULK_BYTES, BulkMeter, JOB_SHOWS_WITHIN, JobCount, LocalTraffic, SILENCE_MAX, is_local_job,
+    is_local_poller,
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What a session was doing at its last review.
@@ -52,8 +55,31 @@ pub struct OpenSession {
     pub began: Option<Instant>,
     pub state: SessionState,
     pub bytes_in: u64,
-    /// Any number that changes while the session moves data.
+    /// A number that grows by the bytes that the session moves.
     pub progress: u64,
+}
+
+impl OpenSession {
+    /// A connection to a local port. Without `traffic`, it counts as a job that moves in bulk.
+    pub fn local(
+        now: Instant,
+        connection: ClientConnection,
+        traffic: Option<LocalTraffic>,
+    ) -> OpenSession {
+        OpenSession {
+            connection,
+            path: Path::Local,
+            server: None,
+            began: None,
+            state: if is_local_job(traffic) {
+                SessionState::Job
+            } else {
+                SessionState::Unanswered
+            },
+            bytes_in: 0,
+            progress: traffic.map_or(now.0, |traffic| traffic.bytes),
+        }
+    }
 }
 
 /// What the reviews have shown of one session.
@@ -62,6 +88,7 @@ pub struct Reviewed {
     pub session: OpenSession,
     pub began: Instant,
     moved_at: Instant,
+    meter: BulkMeter,
     /// When it was last idle, and what its client had sent by then.
     idle: Option<(Instant, u64)>,
 }
@@ -94,7 +121,7 @@ impl Emptying {
         let mut closing = BTreeSet::new();
         for session in open {
             let mut reviewed = Reviewed::after(before.remove(&session.connection), now, session);
-            match session.state {
+            match reviewed.state(now) {
                 SessionState::Job => {}
                 _ if !is_trusted => {}
                 SessionState::Idle if may_close(&session) => {
@@ -158,17 +185,32 @@ impl Reviewed {
                 session,
                 began: session.began.unwrap_or(now),
                 moved_at: now,
+                meter: BulkMeter::default(),
                 idle: None,
             };
         };
         let has_moved = session.progress != before.session.progress;
+        let mut meter = before.meter;
+        meter.record(
+            now,
+            session.progress.saturating_sub(before.session.progress),
+        );
         // A document on a connection that could not be closed is worth another wait. A poll is not.
         let has_document = |sent: u64| session.bytes_in >= sent + u64::from(BULK_BYTES);
         Reviewed {
             session,
             began: before.began,
             moved_at: if has_moved { now } else { before.moved_at },
+            meter,
             idle: before.idle.filter(|(_, sent)| !has_document(*sent)),
         }
+    }
+
+    /// No proxy tells a local port's pollers from its jobs, so the reviews do.
+    fn state(&self, now: Instant) -> SessionState {
+        if self.session.path == Path::Local && is_local_poller(now, self.began, self.meter) {
+            return SessionState::Unanswered;
+        }
+        self.session.state
     }
 }

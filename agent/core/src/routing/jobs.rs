@@ -149,10 +149,23 @@ impl SessionEvidence {
     }
 }
 
+/// What the kernel knows about a connection to a local port. Windows tells nothing.
+#[derive(Clone, Copy, Debug)]
+pub struct LocalTraffic {
+    pub idle_for: Duration,
+    /// In both directions.
+    pub bytes: u64,
+}
+
 /// Whether a connection to a local port is a job. No proxy sees who has sent last, so any recent
-/// byte may await a reply. Windows does not tell the idle time.
-pub fn is_local_job(idle_for: Option<Duration>) -> bool {
-    idle_for.is_none_or(|time| time < RESPONSE_WAIT)
+/// byte may await a reply.
+pub fn is_local_job(traffic: Option<LocalTraffic>) -> bool {
+    traffic.is_none_or(|traffic| traffic.idle_for < RESPONSE_WAIT)
+}
+
+/// Whether such a job has turned out to be a poller, which would never end.
+pub fn is_local_poller(now: Instant, watched_since: Instant, meter: BulkMeter) -> bool {
+    now >= watched_since + POLLER_WAIT && !meter.is_bulk(now, BULK_WINDOW)
 }
 
 /// Asks a node for the jobs that its proxy forwards to the sender's machine.

@@ -8,25 +8,31 @@ pub use ha_vip_kernel::platform::{
 
 use ha_core::control::tickle::ClientConnection;
 use ha_core::model::PortRange;
+use ha_core::routing::jobs::LocalTraffic;
 use ha_vip_kernel::platform::DeadHostResponder;
 use ha_vip_kernel::{VipError, VipSettings};
 use socket2::SockRef;
 use std::io;
 use std::mem::MaybeUninit;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::time::Duration;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 /// Whether this system supports `vip = "kernel"`.
 pub const HAS_KERNEL_MODE: bool = true;
 
-/// The TCP connections to these ports of these virtual IPs, with their idle time if it is known.
+/// The TCP connections to these ports of these virtual IPs, with their traffic if it is known.
 pub fn connections_to(
     ports: &[(IpAddr, Vec<PortRange>)],
-) -> io::Result<Vec<(ClientConnection, Option<Duration>)>> {
+) -> io::Result<Vec<(ClientConnection, Option<LocalTraffic>)>> {
     let found = ha_vip_kernel::platform::connections(ports)?.into_iter();
     Ok(found
-        .map(|c| (ClientConnection::new(c.local, c.client), Some(c.idle)))
+        .map(|c| {
+            let traffic = LocalTraffic {
+                idle_for: c.idle,
+                bytes: c.bytes_in + c.bytes_out,
+            };
+            (ClientConnection::new(c.local, c.client), Some(traffic))
+        })
         .collect())
 }
 

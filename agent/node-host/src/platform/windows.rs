@@ -5,6 +5,7 @@ pub use ha_os::machine::tcp_listeners;
 use ha_core::control::survivor::SegmentQuery;
 use ha_core::control::tickle::ClientConnection;
 use ha_core::model::{PortRange, Protocol};
+use ha_core::routing::jobs::LocalTraffic;
 use ha_vip::query::{LiveHost, QueryError};
 use ha_vip_kernel::{ActiveFence, Traffic, Vip, VipError, VipEvent, VipSettings, VirtualIps};
 use std::io;
@@ -12,7 +13,6 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::os::windows::io::AsRawSocket as _;
 use std::ptr::null_mut;
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::mpsc;
 use windows_sys::Win32::Networking::WinSock::{
@@ -23,10 +23,10 @@ use windows_sys::Win32::Networking::WinSock::{
 /// Whether this system supports `vip = "kernel"`.
 pub const HAS_KERNEL_MODE: bool = false;
 
-/// The TCP connections to these ports of these virtual IPs, with their idle time if it is known.
+/// The TCP connections to these ports of these virtual IPs, with their traffic if it is known.
 pub fn connections_to(
     ports: &[(IpAddr, Vec<PortRange>)],
-) -> io::Result<Vec<(ClientConnection, Option<Duration>)>> {
+) -> io::Result<Vec<(ClientConnection, Option<LocalTraffic>)>> {
     let is_listed = |at: &SocketAddr| {
         let mut ranges = ports
             .iter()

@@ -55,7 +55,7 @@ struct Feed {
 impl Feed {
     fn is_due(&self, now: Instant, content: &Content) -> bool {
         let has_changed = self.content != *content;
-        let is_repeated = self.has_failed || !content[0].is_empty();
+        let is_repeated = self.has_failed || content.iter().any(|jobs| !jobs.is_empty());
         let may_repeat = now >= self.sent_at + REVIEW_EVERY;
         !self.is_busy && ((has_changed && !self.has_failed) || (is_repeated && may_repeat))
     }

@@ -10,9 +10,7 @@ use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
 use ha_core::base::version::CURRENT;
 use ha_core::control::controller::Event;
-use ha_core::control::emptying::{
-    Emptied, Emptying, OpenSession, Path, Reviewed, SessionState, Targets,
-};
+use ha_core::control::emptying::{Emptied, Emptying, OpenSession, Path, Reviewed, Targets};
 use ha_core::model::AdminState;
 use ha_core::routing::jobs::{JobCount, JobQuery};
 use ha_core::routing::view::{Routes, View};
@@ -72,6 +70,18 @@ impl<R: Runtime> Consensus<R> {
         blocking(&self.env, work).await
     }
 
+    /// The same, but `None` while the former owner's list is missing, because a machine would then
+    /// look empty. The list can arrive, or become due, during the review.
+    async fn review_all_sessions<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&Emptying, &Targets, Instant) -> T + Send + 'static,
+    ) -> Option<T> {
+        let next_owner = &self.carry_over().next_owner;
+        let has_awaited = next_owner.awaits_list();
+        let result = self.review_sessions(read).await;
+        result.filter(|_| !has_awaited && !next_owner.awaits_list())
+    }
+
     fn review(
         &self,
         machine: &dyn SelfCheck,
@@ -87,7 +97,10 @@ impl<R: Runtime> Consensus<R> {
         let is_paused = !open.is_empty() && !owns_vip && !is_finishing;
         open.extend(self.carry_over().next_owner.open_sessions());
         if self.is_leaving() {
-            open.extend(local_sessions(machine, &facts, now));
+            let local = machine.local_connections(&facts).into_iter();
+            open.extend(
+                local.map(|(connection, traffic)| OpenSession::local(now, connection, traffic)),
+            );
         }
         let replaceable = targets.replaceable(&facts, routes, owns_vip);
         let closes_all = is_finishing && self.must_end_finishing(targets);
@@ -124,13 +137,9 @@ impl<R: Runtime> Consensus<R> {
                 || (is_finishing && self.must_end_finishing(&targets));
             if is_active {
                 let emptied = self
-                    .review_sessions(|emptying, targets, _| targets.emptied(emptying))
+                    .review_all_sessions(|emptying, targets, _| targets.emptied(emptying))
                     .await;
-                // Without the former owner's list, a drain would look empty.
-                let is_known = !self.carry_over().next_owner.awaits_list();
-                send_event(Event::Emptied(
-                    emptied.filter(|_| is_known).unwrap_or_default(),
-                ));
+                send_event(Event::Emptied(emptied.unwrap_or_default()));
             } else if was_active {
                 *lock(&self.host.reviews) = Default::default();
                 send_event(Event::Emptied(Emptied::default()));
@@ -159,11 +168,9 @@ impl<R: Runtime> Consensus<R> {
         *lock(&self.host.queried_at) = Some(now);
         let (since, facts) = (now.saturating_sub(query.min_age), self.facts());
         let concerns = move |open: &Reviewed| open.began <= since && ends_at(&facts, from, open);
-        let count =
-            self.review_sessions(move |emptying, _, now| emptying.count(now, since, concerns));
-        let count = count
-            .await
-            .filter(|_| !self.carry_over().next_owner.awaits_list());
+        let count = self
+            .review_all_sessions(move |emptying, _, now| emptying.count(now, since, concerns))
+            .await;
         let count =
             count.ok_or_else(|| io::Error::other("this node does not know its sessions yet"))?;
         Ok(ha_format::encode(
@@ -177,23 +184,4 @@ impl<R: Runtime> Consensus<R> {
 pub(crate) fn ends_at(facts: &Facts, node: NodeId, open: &Reviewed) -> bool {
     let place = open.session.server.and_then(|id| placement::of(facts, id));
     place.is_some_and(|place| facts.hosts(node, &place))
-}
-
-/// No proxy sees their bytes, so a job among them counts as moving.
-fn local_sessions(machine: &dyn SelfCheck, facts: &Facts, now: Instant) -> Vec<OpenSession> {
-    let connections = machine.local_connections(facts).into_iter();
-    let sessions = connections.map(|(connection, is_job)| OpenSession {
-        connection,
-        path: Path::Local,
-        server: None,
-        began: None,
-        state: if is_job {
-            SessionState::Job
-        } else {
-            SessionState::Unanswered
-        },
-        bytes_in: 0,
-        progress: now.0,
-    });
-    sessions.collect()
 }

@@ -113,6 +113,13 @@ impl SessionEntry {
         shared.open_jobs().put(job, Some(waiting));
     }
 
+    /// Ends the wait of a job that has found a server. It may end before its next review.
+    pub(crate) fn end_wait(&self, shared: &Shared) {
+        if self.document.is_listed() {
+            shared.open_jobs().put(self.job(0), None);
+        }
+    }
+
     /// Updates a listed session. Returns whether it needs another review.
     pub(crate) fn review_document(&self, shared: &Shared, now: u32, at: Instant) -> bool {
         let document = &self.document;

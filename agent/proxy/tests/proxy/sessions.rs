@@ -25,6 +25,7 @@ crate::packet_lab::repeat_in_packet_mode! {
     relay::a_half_close_starts_the_fin_timeout,
     documents::a_printer_without_paper_outlasts_the_idle_timeouts,
     documents::a_waiting_job_arrives_after_its_client_has_sent_everything_and_reset,
+    documents::a_job_that_has_waited_is_not_cut_by_a_reset_after_the_reply,
     documents::only_an_unfinished_document_is_noted_as_cut,
     documents::a_server_that_resets_in_the_middle_of_a_job_cuts_it,
     documents::only_an_idle_session_whose_request_is_answered_is_closed,

@@ -105,6 +105,12 @@ pub const ALL: &[Bug] = &[
         &["job"],
     ),
     bug(
+        "forgets-idle-sessions",
+        Planted::ForgetsIdleSessions,
+        Theme::Site,
+        &["liveness"],
+    ),
+    bug(
         "hides-cut-jobs",
         Planted::HidesCutJobs,
         Theme::Site,

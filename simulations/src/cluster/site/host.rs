@@ -160,11 +160,14 @@ impl Host {
             .own
             .iter()
             .filter(|_| self.planted != Planted::ShutdownCutsJobs);
+        let forgets = self.planted == Planted::ForgetsIdleSessions;
+        // Another start makes it a new session for each review.
+        let error = Duration::from_nanos(if forgets { now() } else { 0 });
         let open = sessions.map(|(connection, session)| OpenSession {
             connection: *connection,
             path: Path::Proxy,
             server: session.server,
-            began: Some(state.accepted_at[connection]),
+            began: Some(state.accepted_at[connection] + error),
             state: state.state_of(connection),
             bytes_in: session.bytes_in,
             progress: session.bytes_in,

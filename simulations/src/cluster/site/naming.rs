@@ -2,7 +2,7 @@
 
 use super::devices::Habit;
 use super::host::Entry;
-use super::machines::Trouble;
+use super::machines::{Episode, Machine, Trouble};
 use super::proxy::Reset;
 use super::{Site, excuses, now};
 use ha_core::routing::close::CloseReason;
@@ -59,15 +59,17 @@ fn note(site: &Site, entry: &Entry, device: usize, habit: Habit, is_lost: bool) 
     }
 }
 
-/// When the machine or its agent first failed, or could not be reached, in a period.
-fn away_at(site: &Site, node: usize, from: u64, until: u64) -> Option<u64> {
+/// The times in a period at which the machine or its agent had failed, or could not be reached.
+fn absences(machine: &Machine, from: u64, until: u64) -> impl Iterator<Item = &Episode> {
     use Trouble::*;
-    site.machine(node, |m| {
-        let troubles = m.troubles_since(from).filter(|e| e.began_at <= until);
-        let away =
-            troubles.filter(|e| matches!(e.trouble, Off | AgentCrashed | Frozen | Unplugged));
-        away.map(|e| e.began_at).min()
-    })
+    let troubles = machine
+        .troubles_since(from)
+        .filter(move |e| e.began_at <= until);
+    troubles.filter(|e| matches!(e.trouble, Off | AgentCrashed | Frozen | Unplugged))
+}
+
+fn away_at(site: &Site, node: usize, from: u64, until: u64) -> Option<u64> {
+    site.machine(node, |m| absences(m, from, until).map(|e| e.began_at).min())
 }
 
 /// Whether the list of the job's node could be wrong or lost: the job began or ended at `changed_at`,
@@ -77,9 +79,13 @@ fn is_list_uncertain(site: &Site, end: End, changed_at: u64) -> bool {
     let Some(lost_at) = away_at(site, end.owner, end.began_at, recorded_by) else {
         return false;
     };
-    let without_quorum_until = site.with(|m| m.judge.quorum_lost_at).unwrap_or(0);
+    // While the job's node is away, the absence of a second one costs the quorum.
+    let back_at = site.machine(end.owner, |m| {
+        let absences = absences(m, end.began_at, recorded_by);
+        absences.map(|e| e.began_at + e.length()).max()
+    });
     let from = lost_at.min(end.at).saturating_sub(SHARED_WITHIN);
-    let until = recorded_by.max(without_quorum_until);
+    let until = recorded_by.max(back_at.unwrap_or(0) + RECORDED_WITHIN);
     let mut others = site.nodes().filter(|node| *node != end.owner);
     lost_at < changed_at + SHARED_WITHIN
         || others.any(|node| away_at(site, node, from, until).is_some())

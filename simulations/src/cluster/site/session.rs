@@ -43,6 +43,8 @@ pub(super) struct Session {
     download: BulkMeter,
     /// When the application last answered.
     answered_at: u64,
+    /// When a terminal's last poll ended.
+    polled_at: Option<u64>,
     /// Set while `on_down = "finish"` applies, with the time of the next review.
     watch: Option<(JobWatch, Instant)>,
     /// Set while the session runs after a move.
@@ -65,6 +67,7 @@ impl Session {
             meter: BulkMeter::default(),
             download: BulkMeter::default(),
             answered_at: now(),
+            polled_at: None,
             watch: None,
             progress: None,
             was_carried: false,
@@ -139,9 +142,11 @@ impl Session {
 
     /// Lets a device that keeps its connection begin or end a job or a poll.
     pub fn behave_as(&mut self, habit: Habit) {
-        if std::mem::replace(&mut self.route.habit, habit) == habit {
+        let before = std::mem::replace(&mut self.route.habit, habit);
+        if before == habit {
             return;
         }
+        self.polled_at = (before == Habit::StaysConnected).then(now);
         self.accepted
             .site
             .with(|m| m.sessions.open.insert(self.id, self.route));
@@ -286,6 +291,12 @@ impl Session {
         let Some(occasion) = entry.host.review_occasion() else {
             self.progress = None;
             return entry.update(|session| session.is_job = true);
+        };
+        // A poll ends with the terminal's message, so the proxy never closes such a session.
+        let since_poll = self.polled_at.map(|at| Duration::from_millis(now() - at));
+        let seen = SessionEvidence {
+            unanswered_for: seen.unanswered_for.or(since_poll),
+            ..seen
         };
         let watch = self.progress.get_or_insert_default();
         let is_job = watch.review(clock, occasion, &seen) != Ruling::NoJob;

@@ -43,7 +43,8 @@ pub(super) const fn scenario(planted: Planted) -> Option<(&'static str, SiteEven
         Planted::IdleBetweenBlocks => ("custom", SiteEvent::AbsenceWithStop),
         Planted::ShutdownCutsJobs
         | Planted::ShutdownUnannounced
-        | Planted::KeepsIdleConnections => ("custom", SiteEvent::PatchNight),
+        | Planted::KeepsIdleConnections
+        | Planted::ForgetsIdleSessions => ("custom", SiteEvent::PatchNight),
         Planted::HidesCutJobs => ("custom", SiteEvent::AbsenceWithCrash),
         Planted::PauseResetsJobs => ("custom", SiteEvent::Backup),
         Planted::OverlooksHang | Planted::InventsHang => {

@@ -49,6 +49,24 @@ fn a_crowd_that_is_never_quiet_holds_up_nothing() {
 }
 
 #[test]
+fn a_poller_on_a_local_port_gets_a_minute_and_a_job_gets_more() {
+    let ends_at = |bytes_per_second: Option<u64>| {
+        let mut emptying = Emptying::default();
+        (0..120_000).step_by(STEP).find(|&ms| {
+            let traffic = bytes_per_second.map(|rate| LocalTraffic {
+                idle_for: Duration::ZERO,
+                bytes: 1_000_000 + rate * ms / 1000,
+            });
+            let open = OpenSession::local(at_ms(ms), session(1, Job).connection, traffic);
+            review(&mut emptying, ms, vec![open], true).0 == 0
+        })
+    };
+    assert_eq!(ends_at(Some(200)), Some(60_000));
+    assert_eq!(ends_at(Some(1000)), None);
+    assert_eq!(ends_at(None), None);
+}
+
+#[test]
 fn an_idle_session_remains_until_it_is_closed_and_an_unanswered_one_stays_open() {
     let mut emptying = Emptying::default();
     let open = vec![session(1, Idle), session(2, Unanswered), session(3, Job)];

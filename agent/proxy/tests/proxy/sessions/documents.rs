@@ -89,6 +89,23 @@ pub async fn a_waiting_job_arrives_after_its_client_has_sent_everything_and_rese
 }
 
 #[tokio::test]
+pub async fn a_job_that_has_waited_is_not_cut_by_a_reset_after_the_reply() {
+    let (listener, lab, front) = printer().await;
+    lab.change(|_, backend| backend.servers[0].up = false);
+    let mut client = connect(front).await;
+    in_time(client.write_all(&JOB)).await;
+    until("the job waits", || !lab.proxy.waiting_jobs().is_empty()).await;
+    lab.change(|_, backend| backend.servers[0].up = true);
+    let (mut server, _) = in_time(listener.accept()).await;
+    in_time(server.read_exact(&mut [0; JOB.len()])).await;
+    in_time(server.write_u8(0)).await;
+    in_time(client.read_u8()).await;
+    reset(server);
+    lab.wait_idle().await;
+    assert_eq!(ended(&lab), []);
+}
+
+#[tokio::test]
 pub async fn only_an_unfinished_document_is_noted_as_cut() {
     let (listener, lab, front) = printer().await;
     let (given_up, _its_server) = open(&listener, front, &JOB).await;
