@@ -327,8 +327,8 @@ impl Bug {
                 witness: true,
                 ..run
             },
-            // A single node has no peer to conflict with, and a clean stop is played with three.
-            (_, 1) | (Planted::IdleBetweenBlocks, _) => Run {
+            // A single node has no peer to conflict with, and an absence is played with three.
+            (_, 1) | (Planted::IdleBetweenBlocks | Planted::HidesCutJobs, _) => Run {
                 nodes: 3,
                 witness: false,
                 ..run

@@ -84,6 +84,10 @@ impl fmt::Display for Activity {
     }
 }
 
+pub(super) fn is_resident(site: &Site, device: usize) -> bool {
+    device < KINDS.len() * site.universe.size()
+}
+
 fn kinds(site: &Site) -> [&'static [Habit]; KINDS.len()] {
     let is_light = match site.universe.planted {
         // With this question, the recorded seeds keep the jobs for which they are there.
@@ -187,11 +191,14 @@ async fn transfer(
         site.with(|m| m.waits.excuse(activity, excuses::COLD_SERVER, now()));
         return Err(Failure::Unanswered);
     }
-    let is_resident = activity.device < KINDS.len() * site.universe.size();
+    if kept::is_terminal(site, activity) {
+        // A terminal polls as soon as it has connected.
+        session.behave_as(Habit::StaysConnected);
+    }
     let mut done = 0;
     let mut answered_at = now();
     while now() - answered_at < activity.habit.patience() {
-        let habit = kept::habit_at(site, activity, is_resident, now());
+        let habit = kept::habit_at(site, activity, now());
         // A PC connects again before it prints, if its connection was closed.
         if !session.entry().is_closed() {
             session.behave_as(habit);

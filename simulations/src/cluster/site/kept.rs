@@ -3,7 +3,8 @@
 
 use super::Site;
 use super::calendar::SiteEvent;
-use super::devices::{Activity, Habit};
+use super::devices::{Activity, Habit, is_resident};
+use super::proxy::Route;
 
 /// With this many terminals, one of them is polling at every moment.
 const TERMINALS: usize = 18;
@@ -25,12 +26,16 @@ pub(super) fn terminals(site: &Site) -> usize {
     if takes_part(site) { TERMINALS } else { 0 }
 }
 
+pub(super) fn is_terminal(site: &Site, activity: Activity) -> bool {
+    activity.habit == Habit::Holds && !is_resident(site, activity.device)
+}
+
 /// What a device does at the time `at`. Only one that holds its connection changes its habit.
-pub(super) fn habit_at(site: &Site, activity: Activity, is_resident: bool, at: u64) -> Habit {
+pub(super) fn habit_at(site: &Site, activity: Activity, at: u64) -> Habit {
     if activity.habit != Habit::Holds || !takes_part(site) {
         return activity.habit;
     }
-    let (habit, every, lasts) = if is_resident {
+    let (habit, every, lasts) = if is_resident(site, activity.device) {
         (Habit::Prints, PRINTS_EVERY, PRINT_LASTS)
     } else {
         (Habit::StaysConnected, POLL_EVERY, POLL_LASTS)
@@ -40,5 +45,24 @@ pub(super) fn habit_at(site: &Site, activity: Activity, is_resident: bool, at: u
         habit
     } else {
         Habit::Holds
+    }
+}
+
+/// A PC could begin a job on a connection that an emptied machine has kept.
+pub(super) fn check_closed(site: &Site, node: usize, began_at: u64) {
+    let routes = site.with(|m| Vec::from_iter(m.sessions.open.values().copied()));
+    let is_kept = |route: &&Route| {
+        route.node == node && route.habit == Habit::Holds && is_resident(site, route.device)
+    };
+    for kept in routes.iter().filter(is_kept) {
+        let has_other_server = routes.iter().any(|other| {
+            other.backend == kept.backend && other.node != node && other.opened_at > began_at
+        });
+        if has_other_server {
+            let device = kept.device;
+            site.violate(format!(
+                "job: device {device} keeps its connection to the emptied node-{node}"
+            ));
+        }
     }
 }

@@ -6,7 +6,7 @@ use super::calendar::{SiteEvent, on_all, reboot, until};
 use super::cuts::{self, STOP_WAIT};
 use super::machines::Trouble;
 use super::proxy::Route;
-use super::{Site, TICK, now};
+use super::{Site, TICK, kept, now};
 use crate::cluster::scheduler::{self, world_ms};
 use ha_core::control::conditions::ConditionKind;
 use ha_core::model::Severity;
@@ -139,6 +139,9 @@ async fn watch_delay(site: &Site, node: usize) {
 /// The application may stop now. Only an old job that has had the whole wait may still be there.
 fn check_jobs(site: &Site, node: usize, began_at: u64) {
     let has_waited = cuts::has_waited(site, node, began_at);
+    if !has_waited {
+        kept::check_closed(site, node, began_at);
+    }
     for route in site.with(|m| Vec::from_iter(m.sessions.open.values().copied())) {
         let is_job = route.habit.is_job() || cuts::is_answered_light_job(site, route);
         let is_new = route.opened_at > began_at + MARGIN;
