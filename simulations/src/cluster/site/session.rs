@@ -43,7 +43,7 @@ pub(super) struct Session {
     download: BulkMeter,
     /// When the application last answered.
     answered_at: u64,
-    /// When a terminal's last poll ended.
+    /// When a terminal's last poll began.
     polled_at: Option<u64>,
     /// Set while `on_down = "finish"` applies, with the time of the next review.
     watch: Option<(JobWatch, Instant)>,
@@ -142,11 +142,12 @@ impl Session {
 
     /// Lets a device that keeps its connection begin or end a job or a poll.
     pub fn behave_as(&mut self, habit: Habit) {
-        let before = std::mem::replace(&mut self.route.habit, habit);
-        if before == habit {
+        if std::mem::replace(&mut self.route.habit, habit) == habit {
             return;
         }
-        self.polled_at = (before == Habit::StaysConnected).then(now);
+        if habit == Habit::StaysConnected {
+            self.polled_at = Some(now());
+        }
         self.accepted
             .site
             .with(|m| m.sessions.open.insert(self.id, self.route));
@@ -292,7 +293,7 @@ impl Session {
             self.progress = None;
             return entry.update(|session| session.is_job = true);
         };
-        // A poll ends with the terminal's message, so the proxy never closes such a session.
+        // A terminal's report gets no reply, so the proxy never closes its session.
         let since_poll = self.polled_at.map(|at| Duration::from_millis(now() - at));
         let seen = SessionEvidence {
             unanswered_for: seen.unanswered_for.or(since_poll),
