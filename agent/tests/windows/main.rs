@@ -11,6 +11,11 @@ mod certificates;
 mod checks;
 mod clocks;
 #[path = "../../proxy/tests/proxy/sessions/documents.rs"]
+#[allow(
+    clippy::unwrap_used,
+    clippy::disallowed_methods,
+    reason = "tests fail by panicking and spawn tasks on their own runtime"
+)]
 mod documents;
 mod faults;
 mod files;
