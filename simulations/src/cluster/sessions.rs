@@ -6,13 +6,13 @@ use super::plan::Theme;
 use super::scheduler::{self, WORLD, world_now};
 use super::slots::Slot;
 use super::trace;
-use super::universe::Universe;
+use super::universe::{Universe, VIP};
 use super::world::wall_of;
 use ha_core::base::id::ServerId;
 use ha_core::base::time::Instant;
 use ha_core::control::action_runs::ActionReport;
 use ha_core::control::cut_jobs::Job;
-use ha_core::control::emptying::OpenSession;
+use ha_core::control::emptying::{OpenSession, Path, SessionState};
 use ha_core::control::hooks::NodeDetails;
 use ha_core::control::tickle::ClientConnection;
 use ha_core::routing::close::CloseReason;
@@ -22,6 +22,7 @@ use ha_node::action_runs::ActionRuns;
 use ha_node::environment::CarryOverHost;
 use ha_node::environment::{Boxed, SelfCheck};
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 /// Long-lived sessions per thousand.
@@ -88,9 +89,12 @@ impl SelfCheck for Open {
     }
 
     fn open_sessions(&self) -> Vec<OpenSession> {
-        self.host
-            .get()
-            .map_or_else(Vec::new, |host| host.open_sessions())
+        if let Some(host) = self.host.get() {
+            return host.open_sessions();
+        }
+        let counts = self.counts();
+        let used = counts.iter().filter(|(_, count)| **count > 0);
+        used.map(|(server, _)| job_at(*server)).collect()
     }
 
     fn close_idle(&self, connections: &BTreeSet<ClientConnection>) {
@@ -133,6 +137,20 @@ impl SelfCheck for Open {
             runs,
             ..NodeDetails::default()
         }
+    }
+}
+
+/// Outside a site, no session is ever idle, so one job stands for all of a server's sessions.
+fn job_at(server: ServerId) -> OpenSession {
+    let client = SocketAddr::from((Ipv4Addr::from(server.0), 1));
+    OpenSession {
+        connection: ClientConnection::new((VIP, 1).into(), client),
+        path: Path::Proxy,
+        server: Some(server),
+        began: Some(Instant::ZERO),
+        state: SessionState::Job,
+        bytes_in: 0,
+        progress: world_now(),
     }
 }
 
