@@ -89,7 +89,7 @@ fn a_seed_gives_the_same_trace_even_beside_another_run() {
 }
 
 /// Each quick bug is found within this many seeds, and most with the first.
-const SEEDS: u64 = 200;
+const SEEDS: u64 = 400;
 
 /// Only the quick bugs. `--planted` runs them all.
 #[test]

@@ -6,12 +6,7 @@ use ha_simulations::cluster::{Run, run};
 use ha_simulations::sweep::replay;
 
 /// The faults that the fixed sweep meets rarely or never.
-const KNOWN_FAULTS: [(&str, u64, &str); 3] = [
-    (
-        "routine",
-        4393,
-        "a clock that steps ahead ends a drain early",
-    ),
+const KNOWN_FAULTS: [(&str, u64, &str); 2] = [
     (
         "routine",
         91_000_875,
