@@ -42,7 +42,7 @@ use frontend::{FRONTENDS_MAX, LISTENERS_MAX, RawFrontend};
 pub(crate) use frontend::{RawPorts, port_range};
 use group::{GROUPS_MAX, RawGroup};
 use ha_core::base::text::{is_control, validate_strings, validation_error};
-use ha_core::model::{Backend, ClusterConfig, Frontend, Group, Timing};
+use ha_core::model::{Backend, ClusterConfig, Frontend, Group, Timing, TimingSettings};
 use hook::{HOOKS_MAX, RawHook};
 use mesh::{MESH_PORTS_MAX, MESHES_MAX, RawMesh};
 use notify::{NOTIFIES_MAX, RawNotify};
@@ -83,6 +83,11 @@ impl ClusterFile {
     pub fn failover_timeout(&self) -> Option<Duration> {
         self.failover_timeout
             .or(self.timing.map(Timing::failover_timeout))
+    }
+
+    /// The timing of a cluster that is created from this file.
+    pub fn initial_timing(&self) -> TimingSettings {
+        TimingSettings::of_new_cluster(self.timing, self.failover_timeout)
     }
 }
 

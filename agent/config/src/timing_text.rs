@@ -3,7 +3,7 @@
 use crate::old_keys::with_current_keys;
 use crate::units::ConfigDuration;
 use ha_core::base::time::format_duration;
-use ha_core::model::{Timing, TimingSettings};
+use ha_core::model::TimingSettings;
 use serde::Deserialize;
 use toml::de::DeTable;
 
@@ -30,11 +30,11 @@ fn changed(mut text: String, settings: TimingSettings) -> Option<String> {
     let timeout = cluster
         .failover_timeout
         .map_or(settings.timing.failover_timeout(), |t| t.0);
-    let timing = cluster
-        .timing
-        .as_deref()
-        .unwrap_or(Timing::default().word());
     let has_other_timeout = timeout != settings.failover_timeout;
+    let states_timeout = has_other_timeout || cluster.failover_timeout.is_some();
+    let stated_timeout = states_timeout.then_some(settings.failover_timeout);
+    let implied = TimingSettings::of_new_cluster(None, stated_timeout).timing;
+    let timing = cluster.timing.as_deref().unwrap_or(implied.word());
     let has_other_timing = timing != settings.timing.word();
     if has_other_timeout {
         let timeout = format_duration(settings.failover_timeout);
@@ -81,6 +81,7 @@ fn with_cluster_key(text: &str, key: &str, value: &str) -> Option<String> {
 mod tests {
     use super::*;
     use crate::parse_cluster;
+    use ha_core::model::Timing;
     use std::time::Duration;
 
     const REST: &str = "[[virtual_ip]]\nname = 'a'\naddress = '10.0.0.9/24' # kept";

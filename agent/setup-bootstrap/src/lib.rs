@@ -60,16 +60,9 @@ pub async fn create(
     }
     claim(config)?;
     let me = id.unwrap_or_else(new_id);
-    let timing = cluster.timing.unwrap_or_default();
-    let identity = Identity::new(
-        me,
-        new_id(),
-        new_id(),
-        timing,
-        cluster
-            .failover_timeout
-            .unwrap_or_else(|| timing.failover_timeout()),
-    );
+    let settings = cluster.initial_timing();
+    let timing = settings.timing;
+    let identity = Identity::new(me, new_id(), new_id(), timing, settings.failover_timeout);
     // A failure or a crash then leaves only a directory that the next attempt discards.
     let staged = AgentConfig {
         data_dir: staging::stage(&config.data_dir)?,

@@ -71,11 +71,7 @@ pub(super) async fn init(
     }
     let parsed = cluster_of(&agent, &name, &text)?;
     ha_config::check_new_addresses(&name, &text, None, &parsed.config)?;
-    let timeout = Some(
-        parsed
-            .failover_timeout
-            .unwrap_or_else(|| parsed.timing.unwrap_or_default().failover_timeout()),
-    );
+    let timeout = Some(parsed.initial_timing().failover_timeout);
     let context = PreflightContext {
         config: &agent,
         cluster: Some(&parsed.config),

@@ -24,7 +24,7 @@ pub struct RawClusterTable {
     /// Display name. Default: `"cluster"`.
     pub name: Option<Spanned<String>>,
     /// Set of timers: `"lan"`, `"fast"` or `"wan"`. A rolling restart completes a change.
-    /// Default: `"lan"`.
+    /// Default: `"wan"`.
     pub timing: Option<Spanned<String>>,
     /// How long the voters wait for a silent VIP owner, from the value of `timing` up to 10s. A
     /// change needs no restart. Removing the key keeps the running value. Default: set by `timing`.
@@ -73,7 +73,8 @@ pub(crate) fn parse(
         checker,
         "cluster.failover_timeout",
         raw.failover_timeout.as_ref(),
-        timing.unwrap_or_default(),
+        // Without `timing`, a short timeout chooses `lan`.
+        timing.unwrap_or(Timing::Lan),
     );
     let word = checker.choice(
         "cluster.failback",

@@ -6,12 +6,12 @@ use std::time::Duration;
 /// The Raft timers, which an agent reads when it starts, and the default failover timeout.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub enum Timing {
-    /// One site: heartbeat 200 ms, election 220-300 ms.
+    /// Physical machines at one site: heartbeat 200 ms, election 220-300 ms.
     #[default]
     Lan,
     /// One switch: heartbeat 60 ms, election 80-160 ms.
     Fast,
-    /// Several sites: heartbeat 500 ms, election 1-2 s.
+    /// Virtual machines or several sites: heartbeat 500 ms, election 1-2 s.
     Wan,
 }
 
@@ -68,6 +68,17 @@ pub struct TimingSettings {
 }
 
 impl TimingSettings {
+    /// The settings of a cluster that is created with these values. It gets `wan`, unless it asks for
+    /// another timing, or for a failover timeout that is too short for `wan`.
+    pub fn of_new_cluster(timing: Option<Timing>, failover_timeout: Option<Duration>) -> Self {
+        let is_short = failover_timeout.is_some_and(|t| t < Timing::Wan.failover_timeout());
+        let timing = timing.unwrap_or(if is_short { Timing::Lan } else { Timing::Wan });
+        TimingSettings {
+            timing,
+            failover_timeout: failover_timeout.unwrap_or_else(|| timing.failover_timeout()),
+        }
+    }
+
     /// The settings after a user has given these values. A missing value stays, except that a
     /// failover timeout follows the timing unless it was raised above both defaults.
     #[must_use]

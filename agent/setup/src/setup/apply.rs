@@ -231,9 +231,8 @@ impl Work<'_> {
         match &self.request.membership {
             Membership::Create { source, text } => {
                 cluster = parse_cluster(source, text)?;
-                let default = cluster.timing.unwrap_or_default().failover_timeout();
                 context.cluster = Some(&cluster.config);
-                context.failover_timeout = Some(cluster.failover_timeout.unwrap_or(default));
+                context.failover_timeout = Some(cluster.initial_timing().failover_timeout);
             }
             Membership::Restore { backup, timing } => {
                 context.cluster = Some(&backup.facts.config);

@@ -56,9 +56,8 @@ pub struct Options {
     /// Create a cluster from your own cluster.toml instead of a profile.
     #[arg(long, value_name = "FILE", conflicts_with = "join")]
     pub(super) cluster: Option<PathBuf>,
-    /// The new cluster's timing: lan, fast, or wan for several sites and for virtual machines that
-    /// pause [default: the value in the --cluster file or the backup, else wan on Windows and lan
-    /// on Linux, where setup proposes wan on a virtual machine].
+    /// The new cluster's timing: wan, or lan or fast for physical machines at one site [default: the
+    /// value in the --cluster file or the backup, else wan].
     #[arg(long, value_parser = parse_timing, conflicts_with = "join")]
     pub(super) timing: Option<Timing>,
     /// Join the cluster of the member that has this `listen` address. A node with the name of a

@@ -123,7 +123,7 @@ pub(super) async fn request(
         membership = self::membership(options, profile, cluster_values, true)?;
         routing.write(&mut membership);
     }
-    let membership = with_cluster_settings(membership, &mode, options, server, terminal)?;
+    let membership = with_cluster_settings(membership, &mode, options, terminal)?;
     let listen = match options.listen.or(existing.map(|config| config.listen)) {
         Some(listen) => listen,
         None => listen(&membership, terminal)?,
@@ -176,18 +176,9 @@ fn with_cluster_settings(
     membership: Membership,
     mode: &Mode,
     options: &Options,
-    server: Server,
     terminal: Terminal,
 ) -> Result<Membership, SetupError> {
-    // Most Windows servers are virtual machines, so setup does not ask there.
-    let wants_wan = || {
-        server.is_windows
-            || (survey::is_virtual_machine() && timing::propose_wan(options, terminal))
-    };
-    let membership = match options.timing {
-        None => timing::default_to_wan(membership, options.cluster.is_some(), wants_wan)?,
-        chosen => timing::choose(membership, chosen)?,
-    };
+    let membership = timing::choose(membership, options.timing)?;
     match mode.is_for_native {
         true => Ok(timing::for_native(membership)?),
         false => Ok(super::quorum_loss::choose(membership, options, terminal)?),

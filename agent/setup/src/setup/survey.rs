@@ -132,11 +132,6 @@ pub(super) fn may_block_probe(
     Ok(has_firewall && can_answer && may_have_probe)
 }
 
-/// Linux only. The program exits with 1 on a physical machine.
-pub(super) fn is_virtual_machine() -> bool {
-    system::run(&["systemd-detect-virt", "--vm", "--quiet"]).is_ok()
-}
-
 pub(super) fn lacks_npcap() -> bool {
     let anywhere = VipSettings::new(Ipv4Addr::UNSPECIFIED.into());
     ha_os::WINDOWS && ha_vip_packet::preflight(&anywhere, &[]).driver.is_err()

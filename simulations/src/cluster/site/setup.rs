@@ -109,7 +109,7 @@ impl Setup {
         };
         let (timing, policy) = (timing_of(seed), choose(seed, 5, &["stop", "serve"]));
         let mut text = profile_text(profile, run.nodes).replacen(
-            "timing = \"lan\"",
+            "timing = \"wan\"",
             &format!("on_quorum_loss = {policy:?}\ntiming = {:?}", timing.word()),
             1,
         );

@@ -53,7 +53,7 @@ fn setting_a_key_to_its_stated_default_changes_nothing() {
     let parse_agent = |text: &str| AgentConfig::parse("agent.toml", text);
     let parse_cluster = |text: &str| {
         let file = parse_cluster("cluster.toml", text);
-        file.map(|file| (file.config, file.timing.unwrap_or_default()))
+        file.map(|file| (file.initial_timing(), file.config))
     };
     let mut wrong = Vec::new();
     for (name, keys) in structs() {
