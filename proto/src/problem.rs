@@ -16,8 +16,6 @@ impl Problem {
     pub const TIMING_CHANGE: &str = "timing-change";
     /// The kind for a channel whose rate limit or hours hold back an alert.
     pub const ALERTS_HELD: &str = "alerts-held";
-    /// The kind for pauses of the VIP owner that have moved the VIPs on several days.
-    pub const OWNER_PAUSES: &str = "owner-pauses";
 
     /// A problem that has only the words of its condition.
     pub fn of(condition: Condition) -> Problem {

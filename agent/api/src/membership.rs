@@ -3,6 +3,7 @@
 pub mod meet;
 mod preview;
 mod recover;
+mod serve_alone;
 mod subnet;
 
 use crate::admin::leadership::{LeavesCluster, hand_over};

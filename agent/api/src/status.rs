@@ -36,7 +36,6 @@ use ha_core::base::units::millis;
 use ha_core::base::version::{CURRENT, RecordVersion, VersionRange};
 use ha_core::control::conditions::{ConditionKind, direct_problem};
 use ha_core::control::controller::{Controller, FaultTolerance, RaftRole};
-use ha_core::control::owner_pauses;
 use ha_core::control::problem::{Problem, Symptom};
 use ha_core::model::{AdminState, ClusterConfig, Frontend, Group, GroupMember, Member, VirtualIp};
 use ha_core::routing::named_routes::NamedRoutes;
@@ -270,8 +269,6 @@ impl StatusService {
         let mut problems = problems::group(&symptoms, &status, facts, &snapshot, &to_start, &probe);
         if is_current {
             problems.extend(held_alerts);
-            let timeout = self.cx.consensus.grant_length();
-            problems.extend(owner_pauses::notice(facts, timeout, wall));
         }
         status.problems = problems.iter().map(|p| symptoms.problem(p)).collect();
         Ok((status, problems))

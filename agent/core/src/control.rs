@@ -21,7 +21,6 @@ pub mod local_changes;
 pub mod mesh;
 pub mod notify;
 pub mod outage_history;
-pub mod owner_pauses;
 pub mod owner_probe;
 pub mod packet_loss;
 pub mod problem;

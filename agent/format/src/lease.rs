@@ -121,13 +121,14 @@ structs! {
 }
 
 enums! {
-    ObstacleKind { 0 => Other, 1 => NeverOwnsVip, 2 => Check(state: VipCheckState), 3 => Disk }
+    // Only a node itself acts on `Gateway` and `NoGateway`, so the others read the general case.
+    ObstacleKind { 0 => Other, 1 => NeverOwnsVip, 2 => Check(state: VipCheckState), 3 => Disk, #[allow(unreachable_patterns)] 0 => Gateway }
     ApplicationPhase { 0 => Normal, 1 => Warming, 2 => Passive }
     SurvivorVerdict { 0 => Up, 1 => Warming, 2 => Down, }
     Polling { 0 => Off, 1 => Awaited, 2 => Seen(target: PollTarget), 3 => Missing { as_owner: bool, refused: Option<IpAddr> } }
     PollTarget { 0 => Node, 1 => VirtualIp }
     Warmth { 0 => Restarted, 1 => Warm }
-    SegmentFault { 0 => NoHost, 1 => NoBeacon, 2 => ForeignAnswer }
+    SegmentFault { 0 => NoHost, 1 => NoBeacon, 2 => ForeignAnswer, #[allow(unreachable_patterns)] 0 => NoGateway }
     VipCheckState { 0 => Failing, 1 => Impaired, 2 => Pending, 3 => Barred }
     ProbeFault { 0 => Refused, 1 => NoAnswer, 2 => NoRoute, 3 => Silent, 4 => LargePackets, 5 => Foreign, 6 => NoReturnRoute, [3] 7 => NeverOpen }
     LeaseRefusal { 0 => LaterTerm(term: u64), 1 => GrantedTo(to: NodeId), 2 => Released, 3 => JustStarted, 4 => UnknownTerm(known: u64) }

@@ -53,6 +53,9 @@ impl CarryOverHost for Host {
 
     fn withhold_resets(&self, until: Option<Instant>) {
         self.link.withhold_resets(until);
+        if let Some(until) = until {
+            self.proxy.await_passed(until);
+        }
     }
 
     fn pass_on(&self, passed: &PassedConnections, routes: &Routes) -> Vec<ClientConnection> {

@@ -2,6 +2,9 @@
 //! plane with the virtual IP.
 
 mod beacons;
+mod known_gateway;
+
+use known_gateway::KnownGateway;
 
 use crate::forwarding::{self, KernelForwarding};
 use crate::platform;
@@ -68,6 +71,7 @@ pub enum StartError {
 pub struct VipManager {
     beacons: Arc<Beacons>,
     expects_survivors: Arc<AtomicBool>,
+    gateway: Arc<KnownGateway>,
     addresses: Arc<dyn VirtualIps>,
     gate: Arc<WatchedGate>,
     proxy_port: u16,
@@ -149,6 +153,7 @@ impl VipManager {
             forwarding: forwarding::for_node(config, &*addresses, control),
             beacons: Arc::new(Beacons::start(trust, &addresses)?),
             expects_survivors: Arc::default(),
+            gateway: Arc::new(KnownGateway::load(&config.data_dir)),
             addresses,
             gate,
             proxy_port: config.proxy_port,
@@ -456,6 +461,28 @@ impl Addresses for VipManager {
             conflicts.expects_survivors = are_possible;
             conflicts.may_have_unheard_rival = false;
         }
+    }
+
+    fn lost_gateway(&self) -> Option<String> {
+        self.addresses.lost_gateway()
+    }
+
+    fn knows_gateway(&self) -> bool {
+        self.gateway.is_known.load(Relaxed)
+    }
+
+    fn remember_gateway(&self, is_known: bool) {
+        tracing::info!(
+            is_known,
+            "changed whether serving without quorum needs the gateway"
+        );
+        self.gateway.is_known.store(is_known, Relaxed);
+        let gateway = self.gateway.clone();
+        tokio::task::spawn_blocking(move || {
+            if let Err(error) = gateway.store() {
+                tracing::warn!(%error, "cannot store whether the gateway answers: check the disk of data_dir");
+            }
+        });
     }
 
     fn fence_minimum(&self) -> Duration {

@@ -79,7 +79,8 @@ impl<R: Runtime> Driver<R> {
         forwarder: Arc<ForwarderLink>,
     ) -> Self {
         let recorder = Recorder::new(settings.failover_timeout);
-        let controller = Controller::new(settings, env.clock.now());
+        let mut controller = Controller::new(settings, env.clock.now());
+        controller.recall_gateway(env.addresses.knows_gateway());
         Driver {
             env,
             consensus,
@@ -200,6 +201,10 @@ impl<R: Runtime> Driver<R> {
         );
         let now = self.env.clock.now();
         self.recorder.on_event(now, &event);
+        if let Some(node) = event.possible_owner() {
+            let next_owner = &self.consensus.carry_over().next_owner;
+            next_owner.on_owner_heard(now, node);
+        }
         let history = self.consensus.history();
         self.controller.permit_claim(history.may_claim());
         self.controller

@@ -262,6 +262,16 @@ pub trait Addresses: Send + Sync + 'static {
     fn send_beacon(&self, _: VipBeacon) {}
     /// Sets whether a member may serve without quorum, so that its claim is no address conflict.
     fn expect_survivors(&self, _: bool) {}
+    /// Why the node is ineligible, if no `gateway` of its agent.toml answers.
+    fn lost_gateway(&self) -> Option<String> {
+        None
+    }
+    /// The last argument of [`Addresses::remember_gateway`], even from before a boot.
+    fn knows_gateway(&self) -> bool {
+        false
+    }
+    /// Stores whether a gateway answers this machine. Must not block.
+    fn remember_gateway(&self, _: bool) {}
     /// Describes the fence that enforces the lease independently of the agent.
     fn fence(&self) -> String;
     /// Whether every interface with a VIP lacks its carrier. Must not block.

@@ -286,6 +286,8 @@ impl<R: Runtime> Reporter<R> {
             .or_else(|| self.self_check.obstacle())
             .or(slow_fence)
             .or(cannot_forward);
+        let lacks_only_gateway = other.is_none() && witness.is_none();
+        let other = other.or_else(|| self.env.addresses.lost_gateway());
         let can_carry_over = other.is_none() && self.consensus.carry_over().next_owner.has_host();
         let (check, mut application) = found.vip_check.clone();
         if witness.is_some() || other.is_some() {
@@ -295,6 +297,10 @@ impl<R: Runtime> Reporter<R> {
         let why_not = witness
             .or_else(|| vip_check::why_not(check, other))
             .or_else(|| Some((ObstacleKind::Disk, disk.clone().filter(|_| cannot_write)?)));
+        let why_not = why_not.map(|(kind, why)| match kind {
+            ObstacleKind::Other if lacks_only_gateway => (ObstacleKind::Gateway, why),
+            _ => (kind, why),
+        });
         // This obstacle comes last, because it must not delay a handover for another one.
         let shortage = found.servers.shortage.filter(|_| why_not.is_none());
         let why_not = why_not.or_else(|| Some((ObstacleKind::Other, shortage?.to_string())));

@@ -3,10 +3,12 @@
 
 use crate::Proxy;
 use crate::client_sessions;
+use ha_core::base::sync::lock;
+use ha_core::base::time::Instant;
 use ha_core::control::carry_over::{Connections, PassedConnections, SessionOrder};
 use ha_core::control::cut_jobs::Job;
 use ha_core::control::emptying::{OpenSession, SessionState};
-use ha_core::control::tickle::ClientConnection;
+use ha_core::control::tickle::{ClientConnection, ListedConnection};
 use ha_core::routing::close::CloseReason;
 use ha_core::routing::view::Routes;
 use ha_core::routing::waiting::WaitingJobs;
@@ -54,6 +56,22 @@ impl Proxy {
         self.shared.open_jobs().shares().report()
     }
 
+    /// The TCP connections of all clients, including queued and idle ones, as the owner lists them.
+    pub fn client_connections(&self) -> Vec<ListedConnection> {
+        let mut connections = Vec::new();
+        for table in self.shared.tables() {
+            let now = self.shared.coarse();
+            let at = self.shared.now();
+            table.for_each(|entry| {
+                connections.extend(entry.connection().map(|connection| ListedConnection {
+                    connection,
+                    is_busy: entry.is_busy(now, at),
+                }));
+            });
+        }
+        connections
+    }
+
     /// The TCP connections, as a former owner lists them.
     pub fn carried_connections(&self) -> Connections {
         let probes = self.shared.probes().held();
@@ -81,6 +99,12 @@ impl Proxy {
         }
     }
 
+    /// Sessions of a former owner may be listed until `until`.
+    pub fn await_passed(&self, until: Instant) {
+        let remote = self.shared.client_sessions().remote();
+        lock(&remote.early).on_awaited(self.shared.now(), until);
+    }
+
     /// Counts the sessions of former owners like this proxy's own. Returns those whose client has
     /// moved to another server.
     pub fn count_passed(
@@ -90,6 +114,6 @@ impl Proxy {
     ) -> Vec<ClientConnection> {
         let remote = self.shared.client_sessions().remote();
         remote.occupy(self.shared.stats(), self.shared.capacity(), passed, routes);
-        remote.index_clients(passed)
+        remote.index_clients(self.shared.now(), passed)
     }
 }

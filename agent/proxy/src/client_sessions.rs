@@ -57,7 +57,7 @@ impl ClientSessions {
 
     /// Applies `on_down` to the sessions of a client that has left `server`.
     pub(super) fn leave(&self, now: Instant, client: IpAddr, server: ServerId, on_down: OnDown) {
-        self.remote.leave(client, server);
+        self.remote.leave(now, client, server);
         self.visit(now, client, server, |table, entry, task| {
             if let Some(reason) = leave(table, entry, on_down) {
                 entry.end(reason, task);

@@ -2,6 +2,7 @@
 
 use ha_core::base::time::Instant;
 use ha_core::routing::gate::Gate;
+use ha_core::routing::jobs::CLIENT_KEEPALIVE;
 use ha_os::boot_now;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -17,6 +18,8 @@ pub struct WatchedGate {
     rebinds: AtomicU64,
     /// When the gate last opened without sessions to resume.
     started_at: AtomicU64,
+    /// When paused sessions last continued through another owner.
+    thawed_at: AtomicU64,
 }
 
 impl WatchedGate {
@@ -26,6 +29,7 @@ impl WatchedGate {
             changed: watch::Sender::new(()),
             rebinds: AtomicU64::new(0),
             started_at: AtomicU64::new(0),
+            thawed_at: AtomicU64::new(0),
         })
     }
 
@@ -61,10 +65,21 @@ impl WatchedGate {
     /// Ends the lease, and lets the TCP sessions run until `until`.
     pub fn finish(&self, until: Instant) {
         let is_new = !self.is_finishing();
+        let now = boot_now();
+        if !self.carries_sessions(now) {
+            self.thawed_at.store(now.0, Ordering::SeqCst);
+        }
         self.gate.finish(until);
         if is_new {
             self.changed.send_replace(());
         }
+    }
+
+    /// Whether a client's reset may only show that the VIP owner has reset the connection during this
+    /// node's silence. A keepalive probe reveals that in time.
+    pub(crate) fn has_just_thawed(&self, now: Instant) -> bool {
+        let thawed_at = Instant(self.thawed_at.load(Ordering::SeqCst));
+        self.is_finishing() && now < thawed_at + CLIENT_KEEPALIVE * 2
     }
 
     /// Whether the sessions from before `at` have at most paused.

@@ -97,7 +97,6 @@ pub(crate) use windows as platform;
 
 use ha_core::base::id::ServerId;
 use ha_core::base::sync::lock;
-use ha_core::control::tickle::ClientConnection;
 use ha_core::control::vip_probe::ClientPath;
 use ha_core::routing::close::CloseReason;
 use ha_core::routing::view::View;
@@ -260,23 +259,6 @@ impl Proxy {
             .map(|t| t.find(&filter, limit, &mut found))
             .sum();
         (found, matching)
-    }
-
-    /// The TCP connections of all clients, including queued and idle ones.
-    pub fn client_connections(&self) -> Vec<ClientConnection> {
-        let tables = self.shared.tables();
-        let mut connections = Vec::with_capacity(self.session_changes().1);
-        for table in tables {
-            table.for_each(|entry| connections.extend(entry.connection()));
-        }
-        connections
-    }
-
-    /// The number of sessions ever started, and of those open. It is cheap to read, and differs
-    /// once a session has started or ended.
-    pub fn session_changes(&self) -> (u64, usize) {
-        let started = self.shared.stats().sessions_started();
-        (started, self.shared.tables().iter().map(|t| t.len()).sum())
     }
 
     /// Counts the sessions with this ID and server. `None` matches any.

@@ -50,6 +50,7 @@ pub(super) struct Shared {
     last_runs: Vec<AtomicU64>,
     /// Until when a stop wants to know which sessions are jobs, in nanoseconds of boot time.
     reviews_until: AtomicU64,
+    started: tokio::time::Instant,
 }
 
 impl Shared {
@@ -84,8 +85,14 @@ impl Shared {
             client_sessions: ClientSessions::new(tables.clone()),
             tables,
             reviews_until: AtomicU64::new(0),
+            started: tokio::time::Instant::now(),
             last_runs: (0..workers).map(|_| Default::default()).collect(),
         }
+    }
+
+    /// The workers' milliseconds. They wrap after 49 days, so all differences use wrapping arithmetic.
+    pub(super) fn coarse(&self) -> u32 {
+        self.started.elapsed().as_millis() as u32
     }
 
     pub(super) fn request_reviews(&self, until: Instant) {

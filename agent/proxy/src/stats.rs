@@ -144,10 +144,6 @@ impl Stats {
         frontend.counts.session(now, at);
     }
 
-    pub(super) fn sessions_started(&self) -> u64 {
-        self.counts.sum(SumCounter::Sessions)
-    }
-
     /// Counts connections or datagrams that no frontend accepts.
     pub(super) fn count_refused(&self, count: u64) {
         self.refused.fetch_add(count, Relaxed);

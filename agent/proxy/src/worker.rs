@@ -80,7 +80,6 @@ pub(super) struct Worker {
     turns: RefCell<RoundRobinStates>,
     random: Cell<u64>,
     sessions_begun: Cell<u64>,
-    started: tokio::time::Instant,
     coarse: Cell<u32>,
     /// The `coarse` time of the last warning about a peer outside `accept_proxy`.
     untrusted_warned_at: Cell<Option<u32>>,
@@ -113,7 +112,6 @@ impl Worker {
             turns: RefCell::new(RoundRobinStates::of_worker(index)),
             random: Cell::new(mix(shared.wall_time().0 ^ (index as u64) << 56)),
             sessions_begun: Cell::new(0),
-            started: tokio::time::Instant::now(),
             coarse: Cell::new(0),
             untrusted_warned_at: Cell::new(None),
             shared,
@@ -158,15 +156,14 @@ impl Worker {
         mix(self.random.get())
     }
 
-    /// Milliseconds since the worker started, as of the last tick. It is at most one tick old while
+    /// Milliseconds since the proxy started, as of the last tick. It is at most one tick old while
     /// there are sessions.
     pub(super) fn coarse(&self) -> u32 {
         self.coarse.get()
     }
 
     fn update_coarse(&self) {
-        // The value wraps after 49 days, so all differences use wrapping arithmetic.
-        self.coarse.set(self.started.elapsed().as_millis() as u32);
+        self.coarse.set(self.shared.coarse());
     }
 
     /// Warns, with a rate limit, about a peer that is not in the frontend's `accept_proxy`.

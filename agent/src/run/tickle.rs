@@ -29,8 +29,10 @@ use tokio::sync::{Notify, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
-/// How often the owner reads its sessions. A younger connection may be unknown to the standbys.
-const SCAN_INTERVAL: Duration = Duration::from_secs(1);
+/// The pause after an update that has failed.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// How often the owner checks whether it still awaits an earlier one.
+const HELD_POLL: Duration = Duration::from_millis(50);
 /// The pause after a full message, which limits each standby to 100,000 connections per second.
 const BATCH_PAUSE: Duration = Duration::from_millis(10);
 /// The longest wait for the gratuitous ARP, without which clients would answer the former owner.
@@ -57,12 +59,11 @@ struct Period {
     closings: u64,
     list: u64,
     connections: ConnectionList,
-    /// [`Proxy::session_changes`] at the last two scans.
-    changes: [(u64, usize); 2],
     feeds: BTreeMap<NodeId, Feed>,
     /// The standbys with an update in flight.
     busy: BTreeSet<NodeId>,
     schedule: Schedule,
+    has_tickled: bool,
     warned_of_failure: bool,
     warned_of_limit: bool,
 }
@@ -125,46 +126,49 @@ impl Tickler {
         // Sessions that have resumed after a pause are no orphans.
         self.scan(&mut period).await;
         let orphans = self.tickles.standby().take(boot_now());
-        schedule(&mut period, orphans);
+        schedule(&mut period, orphans.idle);
+        hold(&mut period, orphans.all);
         let clock = &self.cx.env.clock;
-        let (mut scan_due, mut replies) = (clock.rest(SCAN_INTERVAL), FuturesUnordered::new());
+        let mut scan_due = clock.rest(period.connections.lasts_for());
+        let mut replies = FuturesUnordered::new();
         while self.is_owner(&period) {
+            if !self.next_owner().awaits_list() {
+                period.schedule.add_held(boot_now());
+            }
             self.tickle(&mut period).await;
             for (standby, update) in self.due_updates(&mut period) {
                 replies.push(self.send(standby, update));
             }
             let burst_in = period.schedule.next_at().map(|at| at - boot_now());
+            let poll_in = period.schedule.has_held().then_some(HELD_POLL);
+            let wake_in = burst_in.into_iter().chain(poll_in).min();
             tokio::select! {
                 _ = gate_changes.changed() => {}
                 orphans = self.next_owner().departures() => schedule(&mut period, orphans),
-                () = async { sleep(burst_in.unwrap_or_default()).await }, if burst_in.is_some() => {}
+                () = async { sleep(wake_in.unwrap_or_default()).await }, if wake_in.is_some() => {}
                 () = &mut scan_due => {
-                    scan_due = clock.rest(SCAN_INTERVAL);
                     self.scan(&mut period).await;
+                    scan_due = clock.rest(period.connections.lasts_for());
                 }
                 Some((id, reply)) = replies.next() => {
                     period.busy.remove(&id);
                     if let (Some(feed), Some(reply)) = (period.feeds.get_mut(&id), reply) {
                         let orphans = feed.answered(boot_now(), reply);
-                        schedule(&mut period, orphans);
+                        hold(&mut period, orphans);
                     }
                 }
             }
         }
         // The fence may have dropped the resets of these sessions, and this node may be the next
         // owner.
-        let own = period.connections.as_slice().iter().copied();
+        let own = period.connections.as_slice().iter().map(|c| c.connection);
         let orphans = own.chain(period.schedule.unfinished()).collect();
         self.tickles.standby().keep(boot_now(), orphans);
     }
 
-    /// Reads the session tables, unless they are unchanged.
+    /// Reads the session tables.
     async fn scan(&self, period: &mut Period) {
-        // A session is counted just before it enters its table, so a change causes two scans.
-        let changes = self.proxy.session_changes();
-        let before = period.changes;
-        period.changes = [before[1], changes];
-        if before == [changes; 2] {
+        if self.proxy.gate().sessions() == 0 && period.connections.as_slice().is_empty() {
             return;
         }
         let proxy = self.proxy.clone();
@@ -185,7 +189,7 @@ impl Tickler {
 
     fn due_updates(&self, period: &mut Period) -> Vec<(Member, Update)> {
         let (facts, now) = (self.cx.consensus.facts(), boot_now());
-        let is_tickling = period.schedule.next_at().is_some();
+        let is_tickling = period.schedule.unfinished().next().is_some();
         period.feeds.retain(|id, _| facts.members.contains_key(id));
         let is_standby = |m: &&Member| m.role == Role::Server && m.id != self.cx.member.id;
         let due = |member: &Member| {
@@ -209,7 +213,7 @@ impl Tickler {
         match &reply {
             Some(UpdateReply::Applied(orphans)) if sent.max(orphans.len()) < BATCH_MAX => {}
             Some(_) => sleep(BATCH_PAUSE).await,
-            None => self.cx.env.clock.rest(SCAN_INTERVAL).await,
+            None => self.cx.env.clock.rest(RETRY_PAUSE).await,
         }
         (standby.id, reply)
     }
@@ -227,6 +231,9 @@ impl Tickler {
                 && !period.connections.contains(orphan)
                 && !passed.contains_key(orphan)
         });
+        if !burst.is_empty() && !std::mem::replace(&mut period.has_tickled, true) {
+            tracing::info!("sending tickle ACKs to the clients of the former VIP owner");
+        }
         let addresses = self.addresses.clone();
         match spawn_blocking(move || addresses.tickle(&burst)).await {
             Ok(Ok(sent)) => self.tickles.count_sent(sent),
@@ -241,8 +248,11 @@ impl Tickler {
 
 fn schedule(period: &mut Period, mut orphans: Vec<ClientConnection>) {
     orphans.retain(|orphan| !period.connections.contains(orphan));
-    if !orphans.is_empty() && period.schedule.next_at().is_none() {
-        tracing::info!("sending tickle ACKs to the clients of the former VIP owner");
-    }
     period.schedule.add(boot_now(), orphans);
+}
+
+/// Keeps orphans that may be jobs until no earlier owner is awaited.
+fn hold(period: &mut Period, mut orphans: Vec<ClientConnection>) {
+    orphans.retain(|orphan| !period.connections.contains(orphan));
+    period.schedule.hold(orphans);
 }

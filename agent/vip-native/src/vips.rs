@@ -188,11 +188,13 @@ impl VirtualIps for NativeVips {
         })
     }
 
+    fn lost_gateway(&self) -> Option<String> {
+        self.gateway.obstacle()
+    }
+
     fn obstacle(&self) -> Option<String> {
         let obstacle = lock(&self.shared.state).obstacle(boot_now());
-        obstacle
-            .or_else(|| self.shared.watchdog.fault())
-            .or_else(|| self.gateway.obstacle())
+        obstacle.or_else(|| self.shared.watchdog.fault())
     }
 
     fn configure_clientip(&self, _: ClientIpConfig) {}

@@ -44,6 +44,12 @@ struct Release {
     waiting: Vec<Box<dyn FnOnce() + Send>>,
 }
 
+impl Release {
+    const fn has_remainder(&self) -> bool {
+        matches!(self.fate, Some(SessionFate::Pause | SessionFate::Finish))
+    }
+}
+
 impl Ownership {
     pub(crate) fn new(plane: Arc<Plane>, traffic: Arc<dyn Traffic>) -> Ownership {
         Ownership {
@@ -71,7 +77,12 @@ impl Ownership {
     pub(crate) fn release(&self, why: ReleaseReason, done: Box<dyn FnOnce() + Send>) {
         let (mut release, egress) = (lock(&self.release), &self.plane.egress);
         release.waiting.push(done);
-        let has_connections = matches!(release.fate, None | Some(SessionFate::Finish));
+        // A pause that has turned into finishing goes on as such.
+        let why = match (why, release.fate) {
+            (ReleaseReason::Paused, Some(SessionFate::Finish)) => ReleaseReason::Finish,
+            _ => why,
+        };
+        let has_connections = release.fate != Some(SessionFate::Reset);
         release.fate = Some(match why {
             ReleaseReason::Finish if has_connections => SessionFate::Finish,
             ReleaseReason::Paused => SessionFate::Pause,
@@ -96,16 +107,24 @@ impl Ownership {
         egress.timer.ring();
     }
 
+    /// Whether connections have outlasted the last release.
+    pub(crate) fn has_remainder(&self) -> bool {
+        lock(&self.release).has_remainder()
+    }
+
     pub(crate) fn prolong(&self, until: Instant) {
-        let release = lock(&self.release);
-        if release.fate == Some(SessionFate::Finish) {
+        let mut release = lock(&self.release);
+        if release.has_remainder() {
+            release.fate = Some(SessionFate::Finish);
             self.finish_until(until);
+            // The timers of paused connections are overdue.
+            self.plane.egress.timer.ring();
         }
     }
 
     pub(crate) fn reset_remainder(&self) {
         let mut release = lock(&self.release);
-        if release.fate == Some(SessionFate::Finish) {
+        if release.has_remainder() {
             release.fate = Some(SessionFate::Reset);
             self.close();
             self.plane.egress.timer.ring();

@@ -105,8 +105,8 @@ impl Plane {
         let (mut feed, now) = (lock(&self.feed), boot_now());
         let period = self.egress.fence.period(now);
         if feed.period != period {
-            // A former owner cannot ask for its clients again.
-            if period.is_some() || !self.egress.fence.is_finishing() {
+            // The entries outlast the lease, because a former owner cannot ask for its clients again.
+            if period.is_some() {
                 for link in self.egress.links().iter() {
                     lock(&link.neighbours).clear();
                 }

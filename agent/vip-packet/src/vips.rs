@@ -251,6 +251,10 @@ impl VirtualIps for PacketVips {
         lock(&self.status).is_unplugged
     }
 
+    fn lost_gateway(&self) -> Option<String> {
+        self.gateway.obstacle()
+    }
+
     fn obstacle(&self) -> Option<String> {
         let obstacle = lock(&self.status).obstacle.clone();
         let clientip = "packet mode does not support source = \"clientip\": remove that setting, or let a Linux node in kernel mode own the virtual IPs";
@@ -261,7 +265,6 @@ impl VirtualIps for PacketVips {
                     .then(|| clientip.to_owned())
             })
             .or_else(|| lock(&self.plane.conflicts).obstacle())
-            .or_else(|| self.gateway.obstacle())
     }
 
     fn configure_clientip(&self, wanted: ClientIpConfig) {
@@ -280,10 +283,8 @@ impl VirtualIps for PacketVips {
 
 impl CarryOverLink for PacketVips {
     fn remainder(&self) -> Option<Remainder> {
-        self.plane
-            .egress
-            .fence
-            .is_finishing()
+        self.ownership
+            .has_remainder()
             .then(|| self.plane.remainder())
     }
 

@@ -90,7 +90,7 @@ fn run(
         if monitor.record(answered) {
             tracing::info!(gateways = ?names, reached = answered, "gateway reachability changed");
             let message = format!(
-                "no gateway answers ({}, `gateway` in agent.toml): check this node's network connection",
+                "no gateway answers ({}, `gateway` in agent.toml): check that router, and this node's network connection",
                 names.join(", ")
             );
             *lock(&gateway.0) = monitor.is_lost.then_some(message);

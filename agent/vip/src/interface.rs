@@ -114,6 +114,10 @@ pub trait VirtualIps: Send + Sync + 'static {
     fn fence(&self) -> String;
     /// Returns the reason why this node is not eligible to own the VIPs, if any.
     fn obstacle(&self) -> Option<String>;
+    /// The same for the configured gateways, which [`VirtualIps::obstacle`] leaves out.
+    fn lost_gateway(&self) -> Option<String> {
+        None
+    }
     /// Whether every interface with a VIP lacks its carrier. Must not block.
     fn is_unplugged(&self) -> bool {
         false
@@ -138,8 +142,8 @@ pub trait VirtualIps: Send + Sync + 'static {
 /// The network's part in [carrying connections over](ha_core::control::carry_over) a move. Methods
 /// do not block unless documented.
 pub trait CarryOverLink: Send + Sync + 'static {
-    /// Lists the TCP stack after [`ReleaseReason::Finish`], or returns `None` if its connections
-    /// were reset after all. Blocks.
+    /// Lists the TCP stack after [`ReleaseReason::Finish`] or [`ReleaseReason::Paused`], or returns
+    /// `None` if its connections were reset after all. Blocks.
     fn remainder(&self) -> Option<Remainder>;
     /// Lets those connections continue until `until`.
     fn prolong(&self, until: Instant);
@@ -147,7 +151,8 @@ pub trait CarryOverLink: Send + Sync + 'static {
     fn misdirected_since(&self) -> Option<Instant>;
     /// Resets the connections that remain, unless this node has regained the VIPs.
     fn reset_remainder(&self);
-    /// Drops unknown segments without a reset until `until`, or ends that.
+    /// Drops unknown segments without a reset until `until`, or ends that. A connection that is
+    /// [tickled](VirtualIps::tickle) meanwhile gets its reset.
     fn withhold_resets(&self, until: Option<Instant>);
     /// Sets the connections whose segments go to a former owner while this node has the lease. A SYN
     /// ends that for its ports. Blocks until packets follow the change.
@@ -197,7 +202,8 @@ pub enum ReleaseReason {
     Handover,
     /// The ownership has ended, and the sessions end with it.
     Ended,
-    /// The lease is lost, and the sessions wait for this node to regain it.
+    /// The lease is lost, and the sessions wait for this node to regain it, or for
+    /// [`CarryOverLink::prolong`].
     Paused,
     /// Like `Handover`, but the TCP sessions continue. Only a mode with a [`CarryOverLink`] gets this.
     Finish,

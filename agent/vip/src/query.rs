@@ -106,6 +106,8 @@ struct Search {
     /// Counts the probes for a VIP.
     vip_turn: usize,
     gateway: Option<Mac>,
+    /// Counts the requests for a gateway beside another host.
+    gateway_turn: usize,
     /// The last host that sent a frame unasked, such as a client that is looking for the VIP.
     overheard: Option<IpAddr>,
 }
@@ -237,7 +239,11 @@ impl Search {
             let request = segment.request(vip, None);
             io.send(nic, &request.unwrap_or_else(|| frames::probe(vip, nic.mac)))?;
         }
+        let awaits_gateway = segment.query.asks_gateway && segment.gateways().next().is_some();
         self.ask_first(io, segment)?;
+        if awaits_gateway {
+            self.ask_gateway(io, segment)?;
+        }
         self.silent += 1;
         let mut answer = SegmentAnswer::default();
         loop {
@@ -272,11 +278,11 @@ impl Search {
                 answer.has_member_mac = !has_other_mac && segment.member_macs.contains(&claim.mac);
                 answer.vip_answered = true;
             }
-            if segment.tables.gateways.contains(&claim.address)
+            if segment.gateways().any(|gateway| gateway == claim.address)
                 && !segment.is_member(claim.address, Some(claim.mac))
-                && !segment.is_vip(claim.address)
             {
                 self.gateway = Some(claim.mac);
+                answer.gateway_answered |= is_reply;
             }
             if !answer.is_live && segment.counts(claim.address, Some(claim.mac)) {
                 if is_reply {
@@ -287,7 +293,8 @@ impl Search {
                 }
             }
             // A cached reply must not hide the slower one of a machine that is no member.
-            if answer.is_live && answer.vip_answered == is_about_vip && !answer.has_member_mac {
+            let knows_vip = answer.vip_answered == is_about_vip && !answer.has_member_mac;
+            if answer.is_live && knows_vip && (answer.gateway_answered || !awaits_gateway) {
                 return Ok(answer);
             }
         }
@@ -307,6 +314,17 @@ impl Search {
             host.address,
             (self.silent == 0).then_some(host.mac),
         )
+    }
+
+    /// Asks a gateway while another host answers. The search for a host includes the gateways anyway.
+    fn ask_gateway(&mut self, io: &dyn FrameIo, segment: &Segment<'_>) -> io::Result<()> {
+        let gateways = Vec::from_iter(segment.gateways());
+        let has_other_host = self.host.is_some_and(|h| !gateways.contains(&h.address));
+        if !has_other_host || self.silent > 0 || !self.may_search(io.now()) {
+            return Ok(());
+        }
+        self.gateway_turn = (self.gateway_turn + 1) % gateways.len();
+        ask(io, segment, gateways[self.gateway_turn], None)
     }
 
     fn ask_next(&mut self, io: &dyn FrameIo, segment: &Segment<'_>) -> io::Result<()> {

@@ -7,7 +7,7 @@ use ha_core::control::tickle::ClientConnection;
 use std::net::IpAddr;
 
 /// The window of CTDB's tickle ACKs, by which administrators recognise them in a capture.
-const WINDOW: u16 = 1234;
+pub const WINDOW: u16 = 1234;
 /// Half of the sequence space. A NAT router discards a segment if its sequence number or its
 /// acknowledgement number is ahead of the connection's, so a tickle has each in both halves.
 const HALF: u32 = 1 << 31;

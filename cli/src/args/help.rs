@@ -73,7 +73,10 @@ const GROUPS: &[(&str, &[&str])] = &[
         "Alerting and automation",
         &["notify", "run", "run-rolling", "actions", "hooks"],
     ),
-    ("Cluster", &["member", "token", "backup", "recover"]),
+    (
+        "Cluster",
+        &["member", "token", "backup", "serve-alone", "recover"],
+    ),
     ("Security", &["user", "secret", "ca", "audit"]),
     ("Other", &["demo", "completions", "version"]),
 ];

@@ -413,6 +413,18 @@ pub enum Command {
         #[arg(long, value_name = "FILE")]
         passphrase_file: Option<PathBuf>,
     },
+    /// Let this node serve although the gateway and the other servers are down
+    ///
+    /// A node that loses the other servers takes the virtual IP only if the gateway answers it. Run
+    /// this on that node as a local administrator, after you have checked that the others are off.
+    /// It lasts until the gateway answers again.
+    #[command(after_help = examples![
+        "ha-cli serve-alone",
+    ])]
+    ServeAlone {
+        #[command(flatten)]
+        yes: Yes,
+    },
     /// Recover from permanent loss of quorum, without stopping this node
     ///
     /// Use this only if the other nodes are lost for good: restarting them loses nothing. Power

@@ -452,6 +452,14 @@ impl Cluster {
         self.call_any(Retry::UnlessSlow, body, rpc!(recover)).await
     }
 
+    pub async fn serve_alone(&mut self) -> Result<MemberReply, Failure> {
+        let body = ServeAloneRequest {
+            by: caller_identity(),
+        };
+        self.call_any(Retry::UnlessSlow, body, rpc!(serve_alone))
+            .await
+    }
+
     /// Creates a join token. The reply is the only place where the token appears.
     pub async fn create_token(
         &mut self,

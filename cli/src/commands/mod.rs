@@ -288,6 +288,7 @@ async fn dispatch(command: Command, ctx: &mut Context) -> Result<Exit, Failure> 
             file,
             passphrase_file,
         } => trust::backup::run(ctx, &file, passphrase_file.as_deref()).await,
+        Command::ServeAlone { yes } => recover::serve_alone(ctx, yes.yes).await,
         Command::Recover { switched_off, yes } => recover::run(ctx, switched_off, yes.yes).await,
         Command::Hooks(command) => hooks::run(ctx, command).await,
         Command::Connectivity => connectivity::run(ctx).await,

@@ -1,4 +1,4 @@
-//! `recover`.
+//! `recover` and `serve-alone`.
 
 use ha_core::base::units::count;
 use ha_proto::control::RecoverReply;
@@ -42,6 +42,16 @@ pub(super) async fn run(
     }
     ctx.out.line("warning: do not start an old agent while this node is off or unreachable, or it could cause a split brain")?;
     Ok(Exit::Done)
+}
+
+pub(super) async fn serve_alone(ctx: &mut Context, yes: bool) -> Result<Exit, Failure> {
+    let question = "Let this node take the VIP without the gateway? If it is only cut off and another server is still running, both will own the VIP.";
+    confirm::require(ctx, yes, question).await?;
+    let reply = ctx.cluster.serve_alone().await?;
+    if ctx.out.is_json() {
+        return ctx.out.json(&reply).map(|()| Exit::Done);
+    }
+    ctx.out.line(&reply.message).map(|()| Exit::Done)
 }
 
 fn log_end(reply: &RecoverReply) -> String {

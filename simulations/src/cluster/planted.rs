@@ -56,6 +56,8 @@ pub enum Planted {
     ShortageFailsChecks,
     /// An owner that loses its lease resets its sessions, although it regains the VIP.
     PauseResetsJobs,
+    /// The next owner resets the connections of a frozen one at once.
+    TakeoverResetsJobs,
     /// A follower counts its own isolation as the leader's silence.
     NoFirstTurn,
     /// The VIP owner overlooks unanswered requests.
@@ -264,6 +266,12 @@ pub enum Planted {
     RivalIgnored,
     /// No beacon goes through the gateway.
     RelayLost,
+    /// Any host's answer counts as the gateway's.
+    GuestProvesLink,
+    /// A node that boots does not know that a gateway has answered before.
+    ForgetsGateway,
+    /// A leader offers its leadership to the survivor that has bridged its election.
+    SurvivorUndoesMove,
     /// A candidate claims although a peer hears the owner.
     PeerIgnored,
     /// The change to `"stop"` does not wait for an absent member.

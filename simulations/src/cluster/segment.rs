@@ -21,7 +21,7 @@ use ha_core::routing::refusal::RefusedPorts;
 use ha_node::environment::{
     Addresses, Boxed, Forwarding, ForwardingUnsupported, InterceptedPorts, ReleaseReason,
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
@@ -37,8 +37,10 @@ pub enum Port {
     Connected,
     /// Nothing, although the port keeps its carrier.
     Dead,
-    /// The hosts of another segment, or of the other half of a split one.
+    /// The hosts and a gateway of another segment, or of the other half of a split one.
     OtherSegment,
+    /// The other guests of a hypervisor that has lost its uplink.
+    NoUplink,
     /// The gateway but no member, as with port isolation.
     GatewayOnly,
 }
@@ -57,6 +59,10 @@ pub struct Segment {
     pub dead_path: Option<[usize; 2]>,
     /// Only members answer probes.
     pub has_no_hosts: bool,
+    /// The gateway does not, but other hosts do.
+    pub is_gateway_down: bool,
+    /// The machines whose disk says that a gateway answers.
+    pub gateway_known_to: BTreeSet<usize>,
     /// A machine outside the cluster answers for the VIP.
     pub has_foreign_owner: bool,
     /// A machine has had no chance yet to notice the VIP owner.
@@ -75,11 +81,17 @@ impl Segment {
                 .dead_path
                 .is_some_and(|ends| ends.contains(&one) && ends.contains(&other))
             && port == self.port(other)
-            && matches!(port, Port::Connected | Port::OtherSegment)
+            && matches!(port, Port::Connected | Port::OtherSegment | Port::NoUplink)
     }
 
     pub fn reaches_gateway(&self, node: usize) -> bool {
-        !self.has_no_hosts && matches!(self.port(node), Port::Connected | Port::GatewayOnly)
+        self.hears_gateway(node) && self.port(node) != Port::OtherSegment
+    }
+
+    /// Either half of a split segment has a gateway.
+    pub fn hears_gateway(&self, node: usize) -> bool {
+        let is_cut_off = matches!(self.port(node), Port::Dead | Port::NoUplink);
+        !(self.has_no_hosts || self.is_gateway_down || is_cut_off)
     }
 
     pub fn sees_another_owner(&self, me: usize) -> bool {
@@ -183,12 +195,16 @@ impl Addresses for VipControl {
         if why == ReleaseReason::Handover {
             self.check_handover_reason(&universe);
         }
-        if why == ReleaseReason::Finish && self.gate.is_finishing() {
+        let has_remainder = self.host.as_ref().is_some_and(|host| host.has_remainder());
+        if matches!(why, ReleaseReason::Finish | ReleaseReason::Paused) && has_remainder {
             return done();
         }
         if !matches!(why, ReleaseReason::Handover | ReleaseReason::Finish) {
             if why == ReleaseReason::Paused && self.planted != Planted::PauseResetsJobs {
-                self.gate.pause();
+                match &self.host {
+                    Some(host) => host.pause(),
+                    None => self.gate.pause(),
+                }
             } else {
                 self.gate.close();
             }
@@ -280,6 +296,21 @@ impl Addresses for VipControl {
     fn send_beacon(&self, beacon: VipBeacon) {
         if let Some(universe) = self.universe.upgrade() {
             wire::broadcast(&universe, self.me, beacon);
+        }
+    }
+
+    fn knows_gateway(&self) -> bool {
+        let universe = self.universe.upgrade();
+        self.planted != Planted::ForgetsGateway
+            && universe.is_some_and(|u| u.with(|s| s.segment.gateway_known_to.contains(&self.me)))
+    }
+
+    fn remember_gateway(&self, is_known: bool) {
+        if let Some(universe) = self.universe.upgrade() {
+            universe.with(|s| match is_known {
+                true => s.segment.gateway_known_to.insert(self.me),
+                false => s.segment.gateway_known_to.remove(&self.me),
+            });
         }
     }
 

@@ -9,6 +9,7 @@
 //! - After the last repair a leader owns the VIP, and only obsolete nodes are fenced.
 
 mod failures;
+mod gateway;
 mod obsolete;
 mod rivals;
 mod site;
@@ -25,7 +26,11 @@ use site::Site;
 use std::sync::Arc;
 
 /// What a sweep must cover.
-pub const MUST_HAPPEN: [&str; 5] = [
+pub const MUST_HAPPEN: [&str; 9] = [
+    "lost uplinks",
+    "two owners without an uplink",
+    "last servers without a gateway",
+    "moves bridged by a survivor",
     "splits with two owners",
     "isolated ports",
     "claims",
@@ -54,6 +59,10 @@ enum Scenario {
     Recovery,
     DeadPath,
     Pauses,
+    Uplink,
+    LostGateway,
+    MisledByGateway,
+    SlowMove,
 }
 
 /// The length shares no factor with that of [`SIZES`], so every scenario meets every size.
@@ -103,6 +112,10 @@ impl Setup {
             // These take turns with a scenario that the list has more than once.
             13 => Scenario::DeadPath,
             14 => Scenario::Pauses,
+            17 => Scenario::Uplink,
+            21 => Scenario::MisledByGateway,
+            28 => Scenario::SlowMove,
+            30 => Scenario::LostGateway,
             turn => SCENARIOS[turn as usize % SCENARIOS.len()],
         };
         let scenario = tamper::scenario(run.planted).unwrap_or(usual);
@@ -143,6 +156,10 @@ async fn play(site: &mut Site<'_>, scenario: Scenario) -> Checked {
         Scenario::PortIsolation => rivals::port_isolation(site).await,
         Scenario::DeadPath => rivals::dead_path(site).await,
         Scenario::Pauses => rivals::pauses(site).await,
+        Scenario::SlowMove => rivals::slow_move(site).await,
+        Scenario::Uplink => gateway::uplink(site).await,
+        Scenario::LostGateway => gateway::lost_gateway(site).await,
+        Scenario::MisledByGateway => gateway::misled(site).await,
         Scenario::Revert => obsolete::revert(site).await,
         Scenario::Leaving => obsolete::leaving(site).await,
         Scenario::Removal => obsolete::removal(site).await,

@@ -1,6 +1,7 @@
 //! After a planned move of the VIP, the former owner finishes its connections.
 
 mod endings;
+mod frozen_owner;
 mod idle;
 mod pauses;
 mod plain_stop;

@@ -14,6 +14,7 @@ mod drill;
 mod floating;
 mod flood;
 mod followers;
+mod gateway;
 mod handover;
 mod http2_flood;
 mod last_of_three;

@@ -1,7 +1,8 @@
 //! Pauses of 1 to 8 s cut no job, and no ARP request or SYN has two answers. The site has three
 //! servers, `wan`, `on_quorum_loss = "serve"` and the vendor's checks.
 //!
-//! Each kind of pause occurs once, or ten times with `HA_FULL=1`. `HA_SEED` chooses other lengths.
+//! Each kind of pause occurs once, or ten times with `HA_FULL=1`, which freezes the owner 30 times.
+//! `HA_SEED` chooses other lengths.
 
 use std::io;
 use std::net::SocketAddr;
@@ -31,40 +32,109 @@ enum Pause {
     Switch,
     Standbys,
     FormerOwner,
+    Owner,
 }
 
-const PAUSES: [Pause; 3] = [Pause::Switch, Pause::FormerOwner, Pause::Standbys];
+const PAUSES: [Pause; 4] = [
+    Pause::Switch,
+    Pause::Owner,
+    Pause::FormerOwner,
+    Pause::Standbys,
+];
+/// When further jobs begin, in milliseconds after the first. The pause begins with the fourth.
+const LATE_JOBS: [u64; 7] = [0, 400, 490, 500, 520, 600, 1500];
 
 #[test]
 #[ignore = "end-to-end test: use tests/run"]
 fn no_job_is_cut_in_kernel_mode() {
     require_root!("tcpdump");
-    run("kernel");
+    run(&start(3, "kernel"), &PAUSES, 4, 40);
 }
 
 #[test]
 #[ignore = "end-to-end test: use tests/run"]
 fn no_job_is_cut_in_packet_mode() {
     require_root!("tcpdump");
-    run("packet");
+    run(&start(3, "packet"), &PAUSES, 4, 40);
 }
 
-fn run(vip: &'static str) {
-    let seed: u64 = std::env::var("HA_SEED").map_or(1, |seed| seed.parse().expect("a number"));
-    println!("seed {seed}");
-    let mut random = SmallRng::seed_from_u64(seed);
+#[test]
+#[ignore = "end-to-end test: use tests/run"]
+fn freezes_of_the_owner_of_three_cut_no_job_in_kernel_mode() {
+    require_root!("tcpdump");
+    run(&start(3, "kernel"), &[Pause::Owner], 3, 30);
+}
+
+#[test]
+#[ignore = "end-to-end test: use tests/run"]
+fn freezes_of_the_owner_of_three_cut_no_job_in_packet_mode() {
+    require_root!("tcpdump");
+    run(&start(3, "packet"), &[Pause::Owner], 3, 30);
+}
+
+#[test]
+#[ignore = "end-to-end test: use tests/run"]
+fn freezes_of_the_owner_of_two_cut_no_job_in_kernel_mode() {
+    require_root!("tcpdump");
+    run(&start(2, "kernel"), &[Pause::Owner], 3, 30);
+}
+
+#[test]
+#[ignore = "end-to-end test: use tests/run"]
+fn freezes_of_the_owner_of_two_cut_no_job_in_packet_mode() {
+    require_root!("tcpdump");
+    run(&start(2, "packet"), &[Pause::Owner], 3, 30);
+}
+
+/// The absent node might be a survivor, so the owner must listen for it after the pause.
+#[test]
+#[ignore = "end-to-end test: use tests/run"]
+fn a_long_pause_of_the_switch_cuts_no_job_while_one_server_is_off() {
+    require_root!();
+    let mut cluster = start(3, "packet");
+    let absent = cluster.other_than(settle(&cluster));
+    cluster.stop_agent(absent);
+    let jobs = Vec::from_iter((1..=JOBS).map(|host| Job::start(&cluster, [10, 78, 1, host])));
+    cluster.topology().pause_switch(Duration::from_secs(11));
+    survivor::client(&cluster, 1).finish();
+    let cut = Vec::from_iter(jobs.into_iter().filter_map(|job| job.finish().err()));
+    assert_timing!(Stability, cut.is_empty(), "{cut:?}");
+}
+
+fn start(nodes: u8, vip: &'static str) -> Cluster {
     let mut plan = vendor_plan(Timing::Wan);
+    plan.nodes = nodes;
+    plan.first_members = nodes;
+    for backend in &mut plan.config.backends {
+        backend.servers.truncate(nodes.into());
+    }
     plan.vip = vip;
     plan.turn = Turn::BesideOthers;
     plan.config.on_quorum_loss = Some("serve");
     let cluster = Cluster::start(plan);
     cluster.topology().remove_switch_addresses();
+    cluster
+}
+
+/// Waits until the last pause is over for the cluster, and returns the VIP owner.
+fn settle(cluster: &Cluster) -> u8 {
+    cluster.wait_for_all_serving();
+    if cluster.plan.nodes == 2 {
+        return cluster.wait_for_agreed_owner(BOUND);
+    }
+    wait_for_fault_tolerance(cluster)
+}
+
+fn run(cluster: &Cluster, pauses: &[Pause], usual_rounds: u8, full_rounds: u8) {
+    let seed: u64 = std::env::var("HA_SEED").map_or(1, |seed| seed.parse().expect("a number"));
+    println!("seed {seed}");
+    let mut random = SmallRng::seed_from_u64(seed);
     let capture = syn_acks::capture(cluster.topology().client(1));
-    let rounds: u8 = if is_full() { 30 } else { 3 };
+    let rounds = if is_full() { full_rounds } else { usual_rounds };
     let mut cut = 0;
-    for (round, pause) in (1..=rounds).zip(PAUSES.into_iter().cycle()) {
+    for (round, pause) in (1..=rounds).zip(pauses.iter().copied().cycle()) {
         let length = Duration::from_millis(random.random_range(1000..=8000));
-        cut += run_round(&cluster, round, pause, length);
+        cut += run_round(cluster, round, pause, length);
     }
     let syns = syn_acks::assert_one_answer_each(capture);
     assert!(
@@ -78,8 +148,7 @@ fn run(vip: &'static str) {
 fn run_round(cluster: &Cluster, round: u8, pause: Pause, length: Duration) -> usize {
     let topology = cluster.topology();
     let vip = cluster.plan.vip();
-    cluster.wait_for_all_serving();
-    let owner = wait_for_fault_tolerance(cluster);
+    let owner = settle(cluster);
     let standbys = [owner % 3 + 1, (owner + 1) % 3 + 1];
     let observer = cluster.observe();
     let _asking = topology.keep_asking(vip);
@@ -93,19 +162,28 @@ fn run_round(cluster: &Cluster, round: u8, pause: Pause, length: Duration) -> us
 
     let mut cut = Vec::new();
     let downtime = vip_downtime_during(cluster, || {
+        let late = Vec::from_iter((101..).zip(LATE_JOBS).map(|(host, after)| {
+            Job::start_after(cluster, [10, 78, round, host], Duration::from_millis(after))
+        }));
+        // `nft` takes a moment to block the ports.
+        thread::sleep(Duration::from_millis(LATE_JOBS[3] - 20));
         match pause {
             Pause::Switch => topology.pause_switch(length),
             Pause::Standbys => topology.freeze(&standbys, length),
-            Pause::FormerOwner => topology.freeze(&[owner], length),
+            Pause::FormerOwner | Pause::Owner => topology.freeze(&[owner], length),
         }
         // The jobs must outlast an election that begins just after the pause.
         client.wait_for_service(4 * STEADY, BOUND);
-        cut.extend(jobs.into_iter().filter_map(|job| job.finish().err()));
+        cut.extend(
+            jobs.into_iter()
+                .chain(late)
+                .filter_map(|job| job.finish().err()),
+        );
     });
     let report = observer.finish();
     println!(
         "pause {round}, {pause:?} for {length:.1?}: VIP down for {downtime:.1?}, a client waited {:.1?}; \
-         first owner node-{owner}, {} moves; {} of {JOBS} jobs cut {cut:?}",
+         first owner node-{owner}, {} moves; {} jobs cut {cut:?}",
         client.finish().gap().stall,
         report.changes_of_hand(vip),
         cut.len()
@@ -158,6 +236,26 @@ impl Job {
         };
         let thread = thread::spawn(move || send().map_err(describe));
         Job { running, thread }
+    }
+
+    /// The job connects after `delay`, and ends after three pages.
+    fn start_after(cluster: &Cluster, device: [u8; 4], delay: Duration) -> Job {
+        let namespace = cluster.topology().client(1).namespace().to_owned();
+        let address = cluster.address();
+        let send = move || -> io::Result<()> {
+            thread::sleep(delay);
+            let mut connection = Connection::open(&namespace, (device, 0).into(), address)?;
+            for _ in 0..3 {
+                connection.exchange(PAGE_BYTES)?;
+                thread::sleep(PAGE_INTERVAL);
+            }
+            connection.close()
+        };
+        let describe = move |error| format!("{device:?}, begun after {delay:?}: {error}");
+        Job {
+            running: mpsc::channel().0,
+            thread: thread::spawn(move || send().map_err(describe)),
+        }
     }
 
     fn finish(self) -> Result<(), String> {

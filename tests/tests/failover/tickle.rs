@@ -17,8 +17,8 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 const PORT: u16 = 5022;
-/// The owner shares its connections once a second.
-const SHARED_WITHIN: Duration = Duration::from_millis(1500);
+/// A connection is idle 2 s after its banner, and the owner then shares that within a second.
+const SHARED_WITHIN: Duration = Duration::from_millis(3500);
 /// A VIP and a client in a subnet in which no node has an address.
 const OTHER_VIP: &str = "10.79.0.100";
 const OTHER_CLIENT: &str = "10.79.0.201";

@@ -23,6 +23,8 @@ const REMOVALS: &[(&str, &str)] = &[
     ("metric ha_agent_deaths_endured", "ha_agent_deaths_endured"),
     ("metric ha_agent_holder", "ha_agent_holder"),
     ("proto BindingInfo string group", "BindingInfo.group"),
+    ("rust const Problem::OWNER_PAUSES", "Problem::OWNER_PAUSES"),
+    ("rust const Problem::OWNER_PAUSES:", "Problem::OWNER_PAUSES"),
     (
         "rust fn Machine<'a>::limitation(&Self)",
         "Machine::limitation",

@@ -416,6 +416,19 @@ impl ControlService {
         Ok(Response::new(self.api.membership.recover(r).await?))
     }
 
+    pub(super) async fn serve_alone_locally(
+        &self,
+        origin: &Origin,
+        r: pb::ServeAloneRequest,
+    ) -> RpcResult<pb::MemberReply> {
+        if !origin.is_local_admin() {
+            return Err(Status::permission_denied(
+                "only a local administrator may let a node serve alone: run `ha-cli serve-alone` on that node, without --context",
+            ));
+        }
+        Ok(Response::new(self.api.membership.serve_alone(r).await?))
+    }
+
     /// Takes the user's name from the certificate, never from the request.
     pub(super) async fn renew_own(
         &self,

@@ -192,6 +192,7 @@ methods! {
     RemoveMember remove_member(RemoveMemberRequest) -> MemberReply: ADMIN change custom remove_via_successor;
     Backup backup(BackupRequest) -> BackupReply: ADMIN audited survivor backup::backup;
     Recover recover(RecoverRequest) -> RecoverReply: ADMIN change custom recover_locally;
+    ServeAlone serve_alone(ServeAloneRequest) -> MemberReply: ADMIN change custom serve_alone_locally;
 
     // Access control
     CreateToken create_token(CreateTokenRequest) -> CreateTokenReply: ADMIN change leader trust::create_token;

@@ -127,6 +127,7 @@ const CELLS: &str = "
     Control/PromoteMember     ---al---A
     Control/Backup            ---al---A
     Control/Recover           ---al---A
+    Control/ServeAlone        ---al---A
     Control/AuditBundle       -voal-VOA
     Control/CreateToken       ---al---A
     Control/Tokens            ---al---A

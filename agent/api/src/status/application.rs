@@ -141,7 +141,8 @@ fn state(facts: &Facts, snapshot: &ControllerStatus, node: NodeId) -> (Applicati
         .members
         .keys()
         .filter_map(|n| snapshot.reachable_report(*n));
-    let works = report.eligible || (serves && report.obstacle == ObstacleKind::Disk);
+    let can_serve = matches!(report.obstacle, ObstacleKind::Disk | ObstacleKind::Gateway);
+    let works = report.eligible || (serves && can_serve);
     let (state, detail) = match (serves, report.is_warming()) {
         _ if report.is_passive(&facts.config, all) => (ApplicationState::Passive, ""),
         _ if !works => (ApplicationState::Failed, report.why_not.as_str()),

@@ -173,6 +173,5 @@ const fn word(kind: ProblemKind) -> &'static str {
         ProblemKind::FrontendFull => pb::Problem::FRONTEND_FULL,
         ProblemKind::TimingChange => pb::Problem::TIMING_CHANGE,
         ProblemKind::AlertsHeld => pb::Problem::ALERTS_HELD,
-        ProblemKind::OwnerPauses => pb::Problem::OWNER_PAUSES,
     }
 }

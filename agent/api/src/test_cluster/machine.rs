@@ -203,6 +203,7 @@ impl Addresses for Machine {
             vip_answered: !*lock(&self.has_own_segment)
                 && vip_owner().is_some_and(|owner| owner != self.member.id),
             has_member_mac: true,
+            gateway_answered: false,
             paths: None,
         }))
     }

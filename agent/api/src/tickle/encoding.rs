@@ -1,15 +1,19 @@
 //! The wire format of `ShareConnections`. The decoders return `None` for a malformed message.
 
-use ha_core::control::tickle::{BATCH_MAX, ClientConnection, Update, UpdateReply};
+use ha_core::control::tickle::{
+    BATCH_MAX, ClientConnection, ListedConnection, Update, UpdateReply,
+};
 use ha_proto::control as pb;
 use std::net::{IpAddr, SocketAddr};
 
 pub(super) fn encode_update(update: &Update) -> pb::ShareConnectionsRequest {
+    let opened = Vec::from_iter(update.opened.iter().map(|listed| listed.connection));
     pb::ShareConnectionsRequest {
         list: update.list,
         sequence: update.sequence,
         closed: pack(&update.closed),
-        opened: pack(&update.opened),
+        opened: pack(&opened),
+        busy: update.opened.iter().map(|listed| listed.is_busy).collect(),
         orphans_received: update.orphans_received,
         orphans_done: update.orphans_done,
     }
@@ -17,10 +21,15 @@ pub(super) fn encode_update(update: &Update) -> pb::ShareConnectionsRequest {
 
 pub(super) fn decode_update(request: &pb::ShareConnectionsRequest) -> Option<Update> {
     let closed = unpack(&request.closed, BATCH_MAX)?;
+    let opened = unpack(&request.opened, BATCH_MAX - closed.len())?;
+    let listed = (0..).zip(opened).map(|(at, connection)| ListedConnection {
+        connection,
+        is_busy: request.busy.get(at) == Some(&true),
+    });
     Some(Update {
         list: request.list,
         sequence: request.sequence,
-        opened: unpack(&request.opened, BATCH_MAX - closed.len())?,
+        opened: listed.collect(),
         closed,
         orphans_received: request.orphans_received,
         orphans_done: request.orphans_done,
@@ -99,6 +108,13 @@ mod tests {
         ClientConnection::new(vip.parse().unwrap(), client.parse().unwrap())
     }
 
+    fn listed(connection: ClientConnection) -> ListedConnection {
+        ListedConnection {
+            connection,
+            is_busy: connection.vip.is_ipv6(),
+        }
+    }
+
     #[test]
     fn messages_of_both_families_round_trip() {
         let both = vec![
@@ -110,7 +126,7 @@ mod tests {
             list: 1,
             sequence: 2,
             closed: both[..1].to_vec(),
-            opened: both.clone(),
+            opened: both.iter().copied().map(listed).collect(),
             orphans_received: 3,
             orphans_done: true,
         };
@@ -135,12 +151,12 @@ mod tests {
     }
 
     #[test]
-    fn the_largest_update_is_below_44_kib() {
+    fn the_largest_update_is_below_45_kib() {
         let of = |port| connection(&format!("[fd00::100]:{port}"), "[fd00::1]:50000");
         let update = Update {
-            opened: (1..=BATCH_MAX).map(of).collect(),
+            opened: (1..=BATCH_MAX).map(of).map(listed).collect(),
             ..Update::default()
         };
-        assert!(encode_update(&update).encoded_len() < 44 << 10);
+        assert!(encode_update(&update).encoded_len() < 45 << 10);
     }
 }

@@ -1,4 +1,5 @@
-//! Carries TCP connections over a planned move of the VIP: the former owner finishes them.
+//! Carries TCP connections over a planned move of the VIP, or over a pause of its owner: the former
+//! owner finishes them.
 //!
 //! ```text
 //!   client --segment--> VIP owner --by MAC address--> former owner --reply--> client
@@ -10,18 +11,23 @@
 //! Every list is complete, and every server gets it. Any node that gains the VIP can therefore pass
 //! the connections on, and a lost message needs no repair.
 
+mod awaited;
+mod departures;
 mod finishing;
 mod ledger;
 mod misdirection;
 #[cfg(test)]
 mod tests;
 
+pub use awaited::AwaitedLists;
+pub use departures::EarlyDepartures;
 pub use finishing::{FinishEnd, Finishing};
 pub use ledger::{Ledger, PassedConnection, PassedConnections};
 pub use misdirection::MisdirectedClients;
 
 use crate::base::id::ServerId;
 use crate::base::time::{Timestamp, outlasting};
+use crate::control::controller::NodeReport;
 use crate::control::tickle::ClientConnection;
 use crate::model::{ClusterConfig, LocalPorts, OnMove};
 use crate::state::Facts;
@@ -36,7 +42,7 @@ pub const EVENT_KIND: &str = "holder";
 pub const CARRIED_MAX: usize = 20_000;
 /// How long a former owner may send after it has last heard an owner.
 pub const PERMIT: Duration = outlasting(2, &[list_interval(CARRIED_MAX); 3]);
-/// How long the next owner withholds its resets while it lacks the former owner's list.
+/// How long after a handover the next owner withholds its resets while it lacks the list.
 pub const LIST_WAIT: Duration = outlasting(1, &[list_interval(CARRIED_MAX)]);
 /// The same for a node that has restarted. A call to its previous run may have to time out first.
 pub const LIST_WAIT_AFTER_START: Duration = LIST_WAIT.saturating_add(list_interval(CARRIED_MAX));
@@ -82,6 +88,11 @@ pub fn check_cluster(facts: &Facts) -> Result<(), ResetCause> {
     }
 }
 
+/// Whether a node with this report can finish its connections through another owner.
+pub fn can_finish(facts: &Facts, report: &NodeReport) -> bool {
+    report.can_carry_over && check_cluster(facts).is_ok()
+}
+
 /// Whether a patch may move the VIPs before its drain. The move ends the connections to local ports,
 /// and `on_loss` may stop the local server.
 pub fn may_move_first(config: &ClusterConfig) -> bool {
@@ -118,7 +129,7 @@ pub struct Remainder {
 /// All connections that a former owner is finishing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CarriedList {
-    /// The term of the sender's last handover.
+    /// The term in which the sender last released the VIP.
     pub term: u64,
     /// Orders the lists of one term.
     pub sequence: u64,

@@ -189,6 +189,11 @@ impl Situation<'_> {
             .is_some_and(|r| r.obstacle == ObstacleKind::Disk)
     }
 
+    fn serves_despite_obstacle(&self, node: NodeId) -> bool {
+        let obstacle = self.reports.get(&node).map(|r| r.obstacle);
+        matches!(obstacle, Some(ObstacleKind::Disk | ObstacleKind::Gateway))
+    }
+
     /// Why this leader does not claim the VIPs, apart from its obstacles.
     fn own_cause(&self) -> Option<String> {
         let unconfirmed = self.confirmation.describe(&self.facts.node_name(self.me));
@@ -226,10 +231,12 @@ impl Situation<'_> {
         let own_obstacle = self.obstacles().find(|(node, _)| *node == self.me);
         let text = match (self.owns, own_obstacle) {
             // An owner with an obstacle hands over if it can.
-            (true, Some((me, why))) if !any_eligible && !self.lacks_only_disk(me) => format!(
-                "{} owns the virtual IPs but cannot serve them, and no other node can take over: {why}",
-                name(me)
-            ),
+            (true, Some((me, why))) if !any_eligible && !self.serves_despite_obstacle(me) => {
+                format!(
+                    "{} owns the virtual IPs but cannot serve them, and no other node can take over: {why}",
+                    name(me)
+                )
+            }
             (true, _) => {
                 let why = self.reports.get(&self.me)?.vip_probe.outage()?;
                 format!(

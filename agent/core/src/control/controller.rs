@@ -45,7 +45,6 @@ mod tests;
 use crate::base::id::{NodeId, ServerId};
 use crate::base::time::{Instant, TICK_MAX, Timestamp, scan_pause};
 use crate::control::lease::LeaseRefusal;
-use crate::control::survivor::{BeaconKind, VipBeacon};
 pub use crate::control::vip_check::{NEVER_OWNS_VIP, ObstacleKind};
 use crate::model::Role;
 use crate::routing::refusal::RefusedPorts;
@@ -70,7 +69,6 @@ use membership::upgrade::Upgrade;
 pub use membership::voters::{FaultTolerance, LagPolicy, VoterChangeRefusal};
 use membership::{campaign, timing};
 pub use owner::candidate::Urgency;
-use owner::disks;
 pub(crate) use owner::disks::QUORUM_GRACE;
 pub use owner::handover::HandoverReason;
 use owner::leader_history::LeaderHistory;
@@ -173,7 +171,7 @@ impl Controller {
         let mut actions = Vec::new();
         self.inputs.wall = wall;
         self.survival.on_step(now);
-        self.ownership.on_step(now);
+        self.ownership.on_step(&self.inputs, now);
         self.evidence
             .observe(&context_of!(self), &self.health, now, &event);
         let is_routine_renewal = self.is_routine_renewal(&event);
@@ -233,10 +231,18 @@ impl Controller {
                     h.on_release_answered(from, release);
                 }
             }
-            Event::Beacon { beacon, on_segment } => {
-                self.on_beacon(now, beacon, on_segment, &mut actions)
+            Event::Beacon { beacon, on_segment } => self.survival.on_beacon(
+                &self.inputs,
+                &mut self.ownership,
+                now,
+                beacon,
+                on_segment,
+                &mut actions,
+            ),
+            Event::SegmentAnswered { round, answer } => {
+                self.survival.on_answer(now, round, answer, &mut actions)
             }
-            Event::SegmentAnswered { round, answer } => self.survival.on_answer(now, round, answer),
+            Event::ForgetGateway => self.survival.forget_gateway(&mut actions),
             Event::Dropped { number } => {
                 self.survival
                     .confirm_yield(&self.inputs, now, number, &mut actions);
@@ -246,6 +252,7 @@ impl Controller {
             }
             Event::Released { by, term } => {
                 self.leaders.on_released(now, by, term);
+                self.survival.on_handover(now, false);
                 return actions;
             }
             Event::LeaseGranted { to } => {
@@ -415,6 +422,11 @@ impl Controller {
         self.survival.confirm_log(is_confirmed);
     }
 
+    /// Passes on the last [`Action::RememberGateway`] of an earlier run. Call it before the first step.
+    pub const fn recall_gateway(&mut self, is_known: bool) {
+        self.survival.recall_gateway(is_known);
+    }
+
     /// The overlay for the next routes. Warming servers that it gives clients to keep them.
     pub fn next_overlay(&mut self) -> Overlay {
         let overlay = self.routing_overlay();
@@ -468,33 +480,6 @@ impl Controller {
         if !self.inputs.leads() {
             self.ownership.release(DropReason::NotLeader, actions);
         }
-    }
-
-    fn on_beacon(
-        &mut self,
-        now: Instant,
-        beacon: VipBeacon,
-        on_segment: Option<Instant>,
-        actions: &mut Vec<Action>,
-    ) {
-        let is_release = beacon.kind == BeaconKind::ReleasedTo(self.inputs.settings.me);
-        let finishes =
-            |report: &NodeReport| disks::finishes_after_yield(&self.inputs.facts, report);
-        if is_release
-            && context_of!(self)
-                .report_of(beacon.node)
-                .is_some_and(finishes)
-        {
-            actions.push(Action::AwaitConnections { from: beacon.node });
-        }
-        self.survival.on_beacon(
-            &self.inputs,
-            &mut self.ownership,
-            now,
-            beacon,
-            on_segment,
-            actions,
-        );
     }
 
     fn on_applied(&mut self, now: Instant, facts: Arc<Facts>, actions: &mut Vec<Action>) {

@@ -69,8 +69,6 @@ pub enum ProblemKind {
     TimingChange,
     /// A channel's rate limit or hours hold back an alert.
     AlertsHeld,
-    /// Pauses of the VIP owner have moved the VIPs on three of the last 30 days.
-    OwnerPauses,
 }
 
 impl ProblemKind {

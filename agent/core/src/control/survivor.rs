@@ -41,6 +41,8 @@ pub struct SegmentQuery {
     pub servers: Vec<IpAddr>,
     /// Whether a member's answer shows that the segment is live.
     pub members_count: bool,
+    /// Whether a gateway must be asked even if another host answers.
+    pub asks_gateway: bool,
     pub topic: QueryTopic,
     pub within: Duration,
     /// A beacon to send to the members through the gateway, in case their ports are isolated.
@@ -52,6 +54,8 @@ pub struct SegmentQuery {
 pub struct SegmentAnswer {
     /// A host answered this node after the query began.
     pub is_live: bool,
+    /// A gateway did.
+    pub gateway_answered: bool,
     /// Another machine answered for a VIP, or announced one.
     pub vip_answered: bool,
     /// Each such answer had the MAC address of a member.
@@ -69,6 +73,7 @@ pub struct Round {
     /// Whether the beacon also goes through the gateway.
     pub is_relayed: bool,
     pub members_count: bool,
+    pub asks_gateway: bool,
     /// `None` if the round needs no query.
     pub topic: Option<QueryTopic>,
 }
@@ -91,6 +96,8 @@ pub struct SegmentTiming {
     pub beacon_validity: Duration,
     /// How long after a candidate's beacon a peer's statement about the owner counts.
     pub reply_validity: Duration,
+    /// A node that has heard no other for this long has clearly lost them, and not just one message.
+    pub alone_after: Duration,
 }
 
 impl SegmentTiming {
@@ -107,6 +114,7 @@ impl SegmentTiming {
             survivor_wait,
             beacon_validity: survivor_wait - unit,
             reply_validity: failover_timeout,
+            alone_after: failover_timeout.max(round * 3 / 2),
         }
     }
 

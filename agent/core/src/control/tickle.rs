@@ -1,7 +1,7 @@
 //! Tickle ACKs, which make idle clients notice a failover.
 //!
 //! ```text
-//!   VIP owner:  sessions --Feed--> Update --> Standby      each second, only what has changed
+//!   VIP owner:  sessions --Feed--> Update --> Standby      only what has changed
 //!   next owner: Standby --> Schedule --ACK--> client --ACK--> next owner --RST--> client
 //! ```
 //!
@@ -10,6 +10,9 @@
 //!
 //! The connections of a former owner are *orphans*. A standby also returns its orphans to the next
 //! owner, which may have restarted, and keeps them until that owner has tickled them.
+//!
+//! A silent owner may thaw and [finish its connections](super::carry_over). While the next owner awaits
+//! that, it tickles only the orphans that the last list showed as idle.
 
 mod feed;
 mod schedule;
@@ -19,11 +22,13 @@ mod tests;
 
 pub use feed::Feed;
 pub use schedule::Schedule;
-pub use standby::Standby;
+pub use standby::{Orphans, Standby};
 
+use super::carry_over::{CARRIED_MAX, list_interval};
 use crate::model::{ClusterConfig, Protocol};
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The most connections in one list, and the most orphans. Each takes 64 bytes.
 pub const CONNECTIONS_MAX: usize = 200_000;
@@ -64,26 +69,46 @@ impl ClientConnection {
     }
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ListedConnection {
+    pub connection: ClientConnection,
+    /// It may carry a job. See [`crate::routing::jobs::SessionEvidence::is_idle`].
+    pub is_busy: bool,
+}
+
 /// The owner's connections at one moment. Clones share their memory.
-#[derive(Clone, Debug, Default)]
-pub struct ConnectionList(Arc<[ClientConnection]>);
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ConnectionList(Arc<[ListedConnection]>);
 
 impl ConnectionList {
     /// Keeps the first [`CONNECTIONS_MAX`].
-    pub fn new(mut connections: Vec<ClientConnection>) -> ConnectionList {
+    pub fn new(mut connections: Vec<ListedConnection>) -> ConnectionList {
         connections.truncate(CONNECTIONS_MAX);
-        connections.sort_unstable();
-        connections.dedup();
+        // A client can use its port again while its last session closes. The busy one counts.
+        connections.sort_unstable_by_key(|listed| (listed.connection, !listed.is_busy));
+        connections.dedup_by_key(|listed| listed.connection);
         ConnectionList(connections.into())
     }
 
     /// In ascending order.
-    pub fn as_slice(&self) -> &[ClientConnection] {
+    pub fn as_slice(&self) -> &[ListedConnection] {
         &self.0
     }
 
     pub fn contains(&self, connection: &ClientConnection) -> bool {
-        self.0.binary_search(connection).is_ok()
+        self.0
+            .binary_search_by_key(connection, |listed| listed.connection)
+            .is_ok()
+    }
+
+    /// The time until the next reading of the sessions. A long list is read less often.
+    pub fn lasts_for(&self) -> Duration {
+        const LONGEST: Duration = Duration::from_secs(1);
+        match self.0.len() {
+            1..=CARRIED_MAX => list_interval(self.0.len()),
+            // A new connection is safe without a list.
+            _ => LONGEST,
+        }
     }
 }
 
@@ -95,7 +120,8 @@ pub struct Update {
     /// Counts from 0. The first update is empty, so a node that declines receives no address.
     pub sequence: u64,
     pub closed: Vec<ClientConnection>,
-    pub opened: Vec<ClientConnection>,
+    /// Also those that have become busy or idle.
+    pub opened: Vec<ListedConnection>,
     /// How many of the standby's orphans the owner has received.
     pub orphans_received: u32,
     /// The owner has received and tickled them all.

@@ -27,6 +27,9 @@ pub enum ObstacleKind {
     Check(VipCheckState),
     /// The node cannot write, but has no other obstacle. It can serve a VIP that it has.
     Disk,
+    /// The `gateway` in its agent.toml is silent, but it has no other obstacle. The router may have
+    /// failed, and the node can still serve the clients on its own segment.
+    Gateway,
 }
 
 /// Why the checks make a node ineligible, from the weakest reason to the strongest.

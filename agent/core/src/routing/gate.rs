@@ -3,16 +3,16 @@
 //! The driver sets the deadline. Once it has passed, the TCP sessions pause, and after [`PAUSE_MAX`]
 //! the workers reset them. Time alone causes both, so a hung driver cannot prevent them.
 //!
-//! After a planned move, a second deadline lets the TCP sessions finish without the lease.
+//! After a move of the VIP, a second deadline lets the TCP sessions finish without the lease.
 
 use crate::base::time::Instant;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// How long sessions wait for this node to regain the VIP. That covers the freeze of a snapshot and
-/// the election after it.
-pub const PAUSE_MAX: Duration = Duration::from_secs(15);
+/// How long sessions wait for this node to regain the VIP, or to hear another owner. That covers a
+/// freeze or a network pause, and then a slow election or the longest wait for a survivor.
+pub const PAUSE_MAX: Duration = Duration::from_secs(30);
 
 /// A deadline in boot time. Reading it is one atomic load.
 #[derive(Debug, Default)]
@@ -142,14 +142,14 @@ mod tests {
     use crate::testing::at_ms;
 
     #[test]
-    fn sessions_outlast_the_lease_by_15_seconds_unless_the_gate_is_closed() {
+    fn sessions_outlast_the_lease_by_30_seconds_unless_the_gate_is_closed() {
         let gate = Gate::new();
         assert!(!gate.keeps_sessions(at_ms(0)));
         gate.open(at_ms(1000));
         gate.pause();
         assert!(!gate.is_open(at_ms(500)));
-        assert!(gate.keeps_sessions(at_ms(15_999)));
-        assert!(!gate.keeps_sessions(at_ms(16_000)));
+        assert!(gate.keeps_sessions(at_ms(30_999)));
+        assert!(!gate.keeps_sessions(at_ms(31_000)));
         assert_eq!(gate.resets(), 0);
         gate.close();
         assert!(!gate.keeps_sessions(at_ms(500)));
@@ -166,8 +166,8 @@ mod tests {
         assert!(!gate.carries_sessions(at_ms(2000)));
         gate.finish(at_ms(3000));
         assert!(gate.carries_sessions(at_ms(2999)));
-        assert!(gate.keeps_sessions(at_ms(17_999)));
-        assert!(!gate.keeps_sessions(at_ms(18_000)));
+        assert!(gate.keeps_sessions(at_ms(32_999)));
+        assert!(!gate.keeps_sessions(at_ms(33_000)));
         assert_eq!((gate.closings(), gate.resets()), (1, 0));
     }
 

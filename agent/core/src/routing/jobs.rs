@@ -114,6 +114,11 @@ impl SessionEvidence {
         JobWatch::default().review(Instant::ZERO, Occasion::NoServer, self) == Ruling::Job
     }
 
+    /// Whether no occasion would wait for the session, as far as one look shows.
+    pub fn is_idle(&self) -> bool {
+        JobWatch::default().classify(Instant::ZERO, self) == Activity::Idle
+    }
+
     /// Whether a reset would truncate a document, in either direction. `was_unfinished` is the previous
     /// answer, which lasts while the server takes nothing.
     pub fn is_unfinished(&self, was_unfinished: bool) -> bool {

@@ -1,4 +1,4 @@
-//! The replicated record of the jobs that the cluster has cut, so that their users can be told.
+//! The replicated record of the jobs that the cluster has cut, so that their users can print again.
 //!
 //! The clients' addresses follow the rules of the connection history: they are masked, they expire,
 //! and they can be erased. Viewers read the events, so an event has only the number of its jobs.

@@ -6,7 +6,6 @@
 
 use std::borrow::Cow;
 use std::fmt::Display;
-use std::time::Duration;
 
 /// A stored template and its displayed form. Both have the same `{}` values in the same order.
 #[derive(Clone, Copy, Debug)]
@@ -139,12 +138,6 @@ pub fn reword(text: &str) -> Cow<'_, str> {
         }
     }
     Cow::Borrowed(text)
-}
-
-/// The length of a pause, which its event stores only in the fixed template.
-pub(crate) fn pause_length(text: &str) -> Option<Duration> {
-    let seconds = STALLED.parse(text)?.get(1)?.parse().ok()?;
-    Duration::try_from_secs_f64(seconds).ok()
 }
 
 /// The displayed form of a note's text.

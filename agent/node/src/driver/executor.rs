@@ -9,6 +9,7 @@ use crate::environment::{
     Addresses, Call, CallTarget, Environment, InterceptedPorts, ReleaseReason,
 };
 use ha_core::base::id::{NodeId, ServerId};
+use ha_core::control::carry_over::check_cluster;
 use ha_core::control::controller::{Action, DropReason, Event, SessionFate};
 use ha_core::control::direct::{DirectProbe, DirectProbeError};
 use ha_core::control::lease::Lease;
@@ -58,15 +59,14 @@ impl<R: Runtime> ActionExecutor<'_, R> {
                 number,
                 sessions,
             } => self.drop_addresses(why, number, sessions),
-            Action::ResetSessions => self
-                .env
-                .addresses
-                .release(ReleaseReason::Ended, Box::new(|| {})),
-            Action::AwaitConnections { from } => {
-                // The survivor's term is unknown here, so a list of any term will do.
-                let next_owner = &self.consensus.carry_over().next_owner;
-                next_owner.on_release(self.env.clock.now(), from, 0);
+            Action::ResetSessions => {
+                let former_owner = &self.consensus.carry_over().former_owner;
+                former_owner.on_drop(SessionFate::Reset);
+                self.env
+                    .addresses
+                    .release(ReleaseReason::Ended, Box::new(|| {}));
             }
+            Action::RememberGateway(is_known) => self.env.addresses.remember_gateway(is_known),
             Action::Announce => self.env.addresses.announce(),
             Action::SendBeacon { beacon, to_peers } => self.send_beacon(beacon, to_peers),
             Action::SendBeaconTo { to, beacon } => {
@@ -265,10 +265,13 @@ impl<R: Runtime> ActionExecutor<'_, R> {
         };
         let consensus = self.consensus.clone();
         let term = self.term;
-        let ownership = consensus
-            .carry_over()
-            .former_owner
-            .on_drop(sessions == SessionFate::Finish);
+        let is_listed = sessions != SessionFate::Pause || check_cluster(&consensus.facts()).is_ok();
+        let listed = if is_listed {
+            sessions
+        } else {
+            SessionFate::Reset
+        };
+        let ownership = consensus.carry_over().former_owner.on_drop(listed);
         if sessions == SessionFate::Finish {
             let carry_over = consensus.carry_over().clone();
             let overdue = self.env.clock.sleep(PAUSE_MAX);
@@ -280,12 +283,8 @@ impl<R: Runtime> ActionExecutor<'_, R> {
         }
         let report = move || handle.send(Event::Dropped { number });
         let done = move || {
-            if why == DropReason::Handover {
-                consensus
-                    .carry_over()
-                    .former_owner
-                    .on_handed_over(ownership, term);
-            }
+            let former_owner = &consensus.carry_over().former_owner;
+            former_owner.on_released(ownership, term);
             consensus.after_bindings_are_sent(report);
         };
         self.env.addresses.release(release, Box::new(done));

@@ -14,10 +14,8 @@ pub trait CarryOverHost: Send + Sync + 'static {
     /// The TCP connections of this node's proxy. Blocks.
     fn connections(&self) -> Connections;
 
-    /// Lists the TCP stack after a release with [`ReleaseReason::Finish`]. `None`: the connections
-    /// were reset after all. Blocks.
-    ///
-    /// [`ReleaseReason::Finish`]: crate::environment::ReleaseReason::Finish
+    /// Lists the TCP stack after a release that finishes or pauses the connections. `None`: they were
+    /// reset after all. Blocks.
     fn remainder(&self) -> Option<Remainder>;
     /// Lets those connections continue until `until`. They then pause without a further call.
     fn prolong(&self, until: Instant);

@@ -6,7 +6,8 @@ use crate::pool::Slot;
 use crate::stats::{BackendGuard, Stats};
 use ha_core::base::id::ServerId;
 use ha_core::base::sync::lock;
-use ha_core::control::carry_over::PassedConnections;
+use ha_core::base::time::Instant;
+use ha_core::control::carry_over::{EarlyDepartures, PassedConnections};
 use ha_core::control::tickle::ClientConnection;
 use ha_core::model::Protocol;
 use ha_core::routing::view::Routes;
@@ -19,6 +20,7 @@ pub(crate) struct RemoteSessions {
     occupied: Mutex<BTreeMap<ClientConnection, Occupied>>,
     /// Each client with a session to a server, and whether it has since left that server.
     clients: Mutex<BTreeMap<(IpAddr, ServerId), bool>>,
+    pub(crate) early: Mutex<EarlyDepartures>,
 }
 
 /// What one session occupies until this is dropped.
@@ -34,7 +36,8 @@ impl RemoteSessions {
     }
 
     /// Records that the client has moved away from `server`.
-    pub(crate) fn leave(&self, client: IpAddr, server: ServerId) {
+    pub(crate) fn leave(&self, now: Instant, client: IpAddr, server: ServerId) {
+        lock(&self.early).record(now, client, server);
         if let Some(has_left) = lock(&self.clients).get_mut(&(client, server)) {
             *has_left = true;
         }
@@ -66,15 +69,22 @@ impl RemoteSessions {
         }
     }
 
-    /// Returns the connections whose client has left its server since the last call.
-    pub(crate) fn index_clients(&self, passed: &PassedConnections) -> Vec<ClientConnection> {
+    /// Returns the connections whose client has left its server since the last call, or before
+    /// they were listed.
+    pub(crate) fn index_clients(
+        &self,
+        now: Instant,
+        passed: &PassedConnections,
+    ) -> Vec<ClientConnection> {
         let sessions = passed.iter().filter_map(|(connection, passed)| {
             let session = passed.session.filter(|session| session.uses_slot)?;
             Some((*connection, (session.client.ip(), session.server?)))
         });
         let index = sessions.clone().map(|(_, key)| (key, false)).collect();
         let before = std::mem::replace(&mut *lock(&self.clients), index);
-        let left = sessions.filter(|(_, key)| before.get(key) == Some(&true));
+        let left = sessions.filter(|(_, key)| {
+            before.get(key) == Some(&true) || lock(&self.early).has_left(now, key.0, key.1)
+        });
         left.map(|(connection, _)| connection).collect()
     }
 }

@@ -199,6 +199,13 @@ impl SessionEntry {
     ) {
         self.document.has_ended.store(true, Relaxed);
         let was_listed = self.document.is_listed();
+        let is_forgotten =
+            reason == CloseReason::ClientAbort && shared.gate().has_just_thawed(shared.now());
+        let reason = if is_forgotten {
+            CloseReason::LeaseEnded
+        } else {
+            reason
+        };
         if !was_listed && cause_of(reason).is_none() {
             return;
         }
@@ -208,7 +215,7 @@ impl SessionEntry {
         let cut_by = match &mut *self.link() {
             Some(link) => {
                 self.record_traffic(link, at);
-                let is_paused = !shared.gate().carries_sessions(at);
+                let is_paused = is_forgotten || !shared.gate().carries_sessions(at);
                 self.cut_by(
                     link,
                     reason,

@@ -4,8 +4,8 @@ use super::{ServerLink, SessionEntry, Side};
 use crate::tcp::state::StreamHandle;
 use ha_core::base::time::Instant;
 use ha_core::routing::jobs::{
-    BULK_BYTES, BULK_WINDOW, BulkMeter, JobWatch, Occasion, RESPONSE_WAIT, Ruling, SILENCE_MAX,
-    SessionEvidence,
+    BULK_BYTES, BULK_WINDOW, BulkMeter, JOB_SHOWS_WITHIN, JobWatch, Occasion, RESPONSE_WAIT,
+    Ruling, SILENCE_MAX, SessionEvidence,
 };
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
@@ -97,17 +97,9 @@ impl SessionEntry {
         if link.job.is_unanswered && server.is_some_and(StreamHandle::hides_queued_bytes) {
             held_bytes = held_bytes.max(BULK_BYTES);
         }
-        let sender = self.bytes.last_sender();
-        let idle_for = self.timers.idle_for(sender, now);
         let server_silence = server.and_then(StreamHandle::silent_for);
         SessionEvidence {
-            age: at - self.began,
-            is_bulk_upload: link.job.upload.is_bulk(at, BULK_WINDOW),
-            is_bulk_download: link.job.download.is_bulk(at, RESPONSE_WAIT),
-            unanswered_for: (sender == Side::Client).then_some(idle_for),
-            answered_for: (sender == Side::Server && self.bytes(sender) > 0).then_some(idle_for),
             has_client_closed: client.is_some_and(StreamHandle::peer_is_done),
-            is_upload_unanswered: link.job.is_unanswered,
             held_bytes,
             is_backed_up: server_silence == Some(Duration::ZERO),
             undelivered_bytes: client.map_or(0, StreamHandle::unacknowledged),
@@ -115,6 +107,34 @@ impl SessionEntry {
             client_silent_for: client
                 .and_then(StreamHandle::silent_for)
                 .unwrap_or_default(),
+            ..self.traffic(link, now, at)
+        }
+    }
+
+    /// The part of the evidence that costs no system call.
+    fn traffic(&self, link: &ServerLink, now: u32, at: Instant) -> SessionEvidence {
+        let sender = self.bytes.last_sender();
+        let idle_for = self.timers.idle_for(sender, now);
+        SessionEvidence {
+            age: at - self.began,
+            is_bulk_upload: link.job.upload.is_bulk(at, BULK_WINDOW),
+            is_bulk_download: link.job.download.is_bulk(at, RESPONSE_WAIT),
+            unanswered_for: (sender == Side::Client).then_some(idle_for),
+            answered_for: (sender == Side::Server && self.bytes(sender) > 0).then_some(idle_for),
+            has_client_closed: self.timers.is_half_closed(Side::Server),
+            is_upload_unanswered: link.job.is_unanswered,
+            ..SessionEvidence::default()
+        }
+    }
+
+    /// Whether the session may carry a job. Any thread may ask. A backlog shows as a listed document.
+    pub(crate) fn is_busy(&self, now: u32, at: Instant) -> bool {
+        if self.document.is_listed() || self.is_dispatching.load(Relaxed) {
+            return true;
+        }
+        match &*self.link() {
+            Some(link) => !self.traffic(link, now, at).is_idle(),
+            None => at < self.began + JOB_SHOWS_WITHIN,
         }
     }
 

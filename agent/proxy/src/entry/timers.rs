@@ -12,7 +12,7 @@ use std::time::Duration;
 /// Milliseconds between checks of a session whose timers depend on its send queues.
 const RECHECK: u32 = 1000;
 
-/// The timers of both sides. Only the session's worker uses them.
+/// The timers of both sides. Only the session's worker changes them.
 #[derive(Debug, Default)]
 pub(crate) struct IdleTimers {
     ends: [SideTimer; 2],
@@ -101,10 +101,13 @@ impl IdleTimers {
     }
 
     pub(super) fn idle_for(&self, side: Side, now: u32) -> Duration {
-        Duration::from_millis(
-            now.wrapping_sub(self.side(side).active_at.load(Relaxed))
-                .into(),
-        )
+        /// The `now` of another thread can be this much older than the worker's.
+        const LAG_MAX: u32 = 60_000;
+        let idle = now.wrapping_sub(self.side(side).active_at.load(Relaxed));
+        if idle > u32::MAX - LAG_MAX {
+            return Duration::ZERO;
+        }
+        Duration::from_millis(idle.into())
     }
 
     /// The shortest of its timeouts, in milliseconds.

@@ -81,6 +81,7 @@ fn probe(
         members: hosts.members.clone(),
         leader: Vec::new(),
         servers: hosts.servers.clone(),
+        asks_gateway: false,
         members_count: false,
         topic,
         relayed: None,

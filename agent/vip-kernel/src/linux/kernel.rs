@@ -245,6 +245,14 @@ impl Kernel {
         });
     }
 
+    /// Has [`maintain_delivery`](super::carry_over::maintain_delivery) prepare for paused connections,
+    /// without letting any pass.
+    pub(crate) fn expect_finishing(&self) {
+        self.shared
+            .lease
+            .change(|o| o.finish_until = o.finish_until.or_else(|| Some(boot_now())));
+    }
+
     /// See [`CarryOverLink::pass_on`](crate::CarryOverLink::pass_on).
     pub(crate) fn pass_on(&self, connections: BTreeMap<ClientConnection, Mac>) {
         lock(&self.shared.passed).set(&self.shared, &mut lock(&self.reader), connections);
@@ -275,7 +283,7 @@ impl Kernel {
     fn request_release(&self, why: ReleaseReason, done: DoneCallback) {
         self.shared.lease.change(|o| {
             o.until = None;
-            o.finish_until.take_if(|_| why != ReleaseReason::Handover);
+            o.finish_until.take_if(|_| why == ReleaseReason::Ended);
             o.parking = false;
             // Only the first of several queued releases removes the addresses.
             o.handover |= why == ReleaseReason::Handover && o.releases.is_empty();

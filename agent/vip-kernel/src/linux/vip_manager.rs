@@ -85,7 +85,7 @@ struct State {
     generation: u64,
     /// Whether the latest of these was a hold.
     held: bool,
-    /// The proxy's sessions continue after a move.
+    /// The proxy's sessions continue after a move, or are paused and may do so.
     is_finishing: bool,
 }
 
@@ -278,7 +278,10 @@ impl VirtualIps for VipManager {
         if why == ReleaseReason::Finish && state.is_finishing {
             return self.kernel.release_for_handover(done);
         }
-        state.is_finishing = false;
+        if why == ReleaseReason::Paused && state.is_finishing {
+            return self.kernel.release_for_pause(done);
+        }
+        state.is_finishing = why == ReleaseReason::Paused;
         let finishes = why == ReleaseReason::Finish && was_held;
         self.kernel.shared().parking.keep_forwarding(finishes);
         if why == ReleaseReason::Paused {
@@ -315,6 +318,10 @@ impl VirtualIps for VipManager {
         self.kernel.is_unplugged()
     }
 
+    fn lost_gateway(&self) -> Option<String> {
+        self.gateway.obstacle()
+    }
+
     fn obstacle(&self) -> Option<String> {
         if !self.kernel.carrier() {
             return Some(
@@ -332,12 +339,11 @@ impl VirtualIps for VipManager {
         if let Some(problem) = self.kernel.interface_problem() {
             return Some(problem);
         }
+        if let Some(conflict) = self.kernel.yielded() {
+            return Some(conflict);
+        }
         // A static copy of the VIP does not disqualify the current owner: a failover would not
         // help.
-        let external = self.kernel.yielded().or_else(|| self.gateway.obstacle());
-        if external.is_some() {
-            return external;
-        }
         let static_vip = self.kernel.static_vips().into_iter().find(|_| !state.held);
         let (found, remedy) = static_vip.map(|(address, taken)| taken.describe(address))?;
         Some(format!("{found}: {remedy}"))

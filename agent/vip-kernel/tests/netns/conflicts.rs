@@ -147,11 +147,11 @@ fn a_node_that_reaches_no_gateway_is_ineligible() {
         };
         let (manager, _events) = started(&net, settings);
         sleep(5000);
-        assert_eq!(manager.obstacle(), None, "{gateway} answers");
+        assert_eq!(manager.lost_gateway(), None, "{gateway} answers");
         net.sh("b", "ip link set eth0 down");
         let lost = wait_for("the gateway to be reported down", ms(10_000), || {
             manager
-                .obstacle()
+                .lost_gateway()
                 .is_some_and(|o| o.contains("no gateway answers"))
         });
         net.sh(
@@ -159,7 +159,7 @@ fn a_node_that_reaches_no_gateway_is_ineligible() {
             "ip link set eth0 up; ip addr replace fd77::2/64 dev eth0 nodad",
         );
         let back = wait_for("the gateway to be reported up", ms(10_000), || {
-            manager.obstacle().is_none()
+            manager.lost_gateway().is_none()
         });
         println!("{gateway}: down after {lost:?}, up after {back:?}");
         drop(manager);

@@ -19,12 +19,21 @@ pub(crate) struct PassedTable {
     macs: BTreeMap<ClientConnection, Mac>,
     /// Those whose client has used its port again. The new connection belongs to this node.
     reopened: BTreeSet<ClientConnection>,
+    /// Those that were tickled while resets are withheld.
+    pub(crate) tickled: BTreeSet<ClientConnection>,
 }
 
 impl PassedTable {
     pub(crate) fn set(&mut self, macs: BTreeMap<ClientConnection, Mac>) {
         self.reopened.retain(|c| macs.get(c) == self.macs.get(c));
         self.macs = macs;
+    }
+
+    pub(crate) fn is_tickled(&self, packet: &[u8]) -> bool {
+        read(packet).is_some_and(|(vip, client, _)| {
+            self.tickled
+                .contains(&ClientConnection::new(vip.into(), client.into()))
+        })
     }
 
     /// The former owner that has the connection of this TCP packet, if any.

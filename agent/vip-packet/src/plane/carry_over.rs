@@ -3,7 +3,6 @@
 use super::Plane;
 use crate::engine::Mode;
 use crate::engine::passing::{self, PassedTable};
-use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
 use ha_core::control::carry_over::Remainder;
 use ha_core::control::tickle::ClientConnection;
@@ -29,13 +28,21 @@ impl Plane {
     }
 
     pub(crate) fn pass_on(&self, connections: BTreeMap<ClientConnection, Mac>) {
-        lock(&self.feed).passed.set(connections);
+        let (mut feed, now) = self.feed();
+        feed.passed.set(connections);
+        if !self.withholds_resets(now) {
+            feed.passed.tickled.clear();
+        }
     }
 
     /// Never blocks.
     pub(crate) fn withhold_resets(&self, until: Option<Instant>) {
         self.withhold_until
             .store(until.map_or(0, |at| at.0), SeqCst);
+    }
+
+    pub(super) fn withholds_resets(&self, now: Instant) -> bool {
+        now.0 < self.withhold_until.load(SeqCst)
     }
 
     /// Returns whether the TCP packet needs no further handling.
@@ -65,7 +72,9 @@ impl Plane {
             });
             return true;
         }
-        let awaits_list = Instant::from(now).0 < self.withhold_until.load(SeqCst);
-        awaits_list && !is_syn && known_hop().is_none()
+        self.withholds_resets(now.into())
+            && !is_syn
+            && known_hop().is_none()
+            && !passed.is_tickled(packet)
     }
 }

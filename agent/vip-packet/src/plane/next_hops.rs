@@ -95,9 +95,12 @@ impl Plane {
         self.read_routes(vips);
         let mut count = 0;
         for link in self.egress.links().iter() {
-            let (feed, now) = self.feed();
+            let (mut feed, now) = self.feed();
             if !matches!(self.egress.fence.mode(now), Mode::Serving { .. }) {
                 break;
+            }
+            if self.withholds_resets(now) {
+                feed.passed.tickled.extend(connections);
             }
             for connection in connections {
                 if let (IpAddr::V4(vip), IpAddr::V4(client)) =

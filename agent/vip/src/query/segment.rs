@@ -82,6 +82,12 @@ impl Segment<'_> {
         self.source_for(host).is_some() || self.vips.iter().any(has)
     }
 
+    /// The gateways that are no part of the cluster.
+    pub(super) fn gateways(&self) -> impl Iterator<Item = IpAddr> {
+        let gateways = self.tables.gateways.iter().copied();
+        gateways.filter(|host| self.counts(*host, None) && !self.is_member(*host, None))
+    }
+
     /// The hosts to ask, beginning with those that are most likely to answer.
     pub(super) fn candidates(&self) -> Vec<IpAddr> {
         let is_useful = |host: &&IpAddr| self.is_on_link(**host) && self.counts(**host, None);

@@ -23,6 +23,7 @@ fn mac(host: u8) -> Mac {
 struct Lan {
     hosts: Vec<u8>,
     members_count: bool,
+    asks_gateway: bool,
     beacons: QueryBeacons,
     has_proxy_arp: bool,
     now: Cell<Duration>,
@@ -105,6 +106,7 @@ impl Lan {
             leader: Vec::new(),
             servers: vec![ip(ME), [10, 9, 9, 9].into()],
             members_count: self.members_count,
+            asks_gateway: self.asks_gateway,
             topic,
             within: ROUND * 2 / 3,
             relayed: None,
@@ -139,6 +141,18 @@ fn only_a_reply_from_a_host_that_counts_shows_a_live_segment() {
         inbox,
         ..Lan::default()
     }));
+}
+
+#[test]
+fn a_returning_gateway_is_heard_at_once_although_another_host_answers() {
+    let mut lan = Lan {
+        asks_gateway: true,
+        ..Lan::with(&[PRINTER])
+    };
+    let answers = Vec::from_iter((0..8).map(|_| lan.round(QueryTopic::Hosts)));
+    assert!(answers.iter().all(|a| a.is_live && !a.gateway_answered));
+    lan.hosts.push(GATEWAY);
+    assert!((0..2).any(|_| lan.round(QueryTopic::Hosts).gateway_answered));
 }
 
 #[test]

@@ -14,7 +14,6 @@ pub fn of_problem(kind: &str) -> &'static str {
         NotJoined => "docs/tasks/add-a-node.md",
         FrontendFull => "docs/outages/cannot-print.md#a-service-is-at-its-connection-limit",
         TimingChange => "docs/tasks/change-the-timing.md",
-        OwnerPauses => "docs/tasks/change-the-timing.md#if-your-machines-pause-for-longer",
         AlertsHeld => "docs/reference/alerts.md#when-alerts-are-sent",
     }
 }
@@ -63,7 +62,6 @@ fn parse(word: &str) -> ProblemKind {
         Problem::FRONTEND_FULL => FrontendFull,
         Problem::TIMING_CHANGE => TimingChange,
         Problem::ALERTS_HELD => AlertsHeld,
-        Problem::OWNER_PAUSES => OwnerPauses,
         _ => {
             let untracked = [MaintenanceLock, Connectivity, Consistency, Uneven, LeftOut];
             let mut kinds = ConditionKind::TRACKED.into_iter().chain(untracked);

@@ -75,6 +75,12 @@ pub const ALL: &[Bug] = &[
         &["availability"],
     ),
     bug(
+        "takeover-resets-jobs",
+        Planted::TakeoverResetsJobs,
+        Theme::Site,
+        &["job"],
+    ),
+    bug(
         "pause-resets-jobs",
         Planted::PauseResetsJobs,
         Theme::Site,
@@ -283,6 +289,24 @@ pub const ALL: &[Bug] = &[
         Planted::PeerIgnored,
         Theme::Survivors,
         &["one holder"],
+    ),
+    bug(
+        "guest-proves-link",
+        Planted::GuestProvesLink,
+        Theme::Survivors,
+        &["one holder"],
+    ),
+    bug(
+        "forgets-gateway",
+        Planted::ForgetsGateway,
+        Theme::Survivors,
+        &["one holder"],
+    ),
+    bug(
+        "survivor-undoes-move",
+        Planted::SurvivorUndoesMove,
+        Theme::Survivors,
+        &["handover"],
     ),
     bug(
         "relay-lost",

@@ -69,10 +69,14 @@ impl Affinity {
     }
 }
 
-pub(super) fn on_session(site: &Site, route: Route) {
+pub(super) fn on_session(site: &Site, route: Route, accepted_at: u64) {
     site.count("sessions", 1);
     // The backends of a profile share one stick table.
     let latest = site.with(|m| m.affinity.latest(route.device));
+    // A frozen owner accepted this connection before the device's latest, so it is no move.
+    if latest.is_some_and(|latest| latest.owner != route.owner && latest.opened_at > accepted_at) {
+        return;
+    }
     let is_new = latest.is_none_or(|latest| latest.node != route.node);
     let mut is_move_lost = false;
     if let Some(left) = latest.filter(|_| is_new) {

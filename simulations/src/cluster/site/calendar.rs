@@ -83,6 +83,7 @@ events! {
     PatchNightWithSecondReboot "patch night and a second reboot",
     SwitchPause "pause of the switch",
     FrozenStandbys "freeze of all standbys",
+    FrozenOwner "freeze of the VIP owner",
     FrozenFormerOwner "freeze of a former owner",
     SlowDisks "election on slow disks",
     UnseenHang "hang that passes its checks",
@@ -253,6 +254,7 @@ async fn happen(site: &Site, event: SiteEvent) {
         }
         SiteEvent::SwitchPause
         | SiteEvent::FrozenStandbys
+        | SiteEvent::FrozenOwner
         | SiteEvent::FrozenFormerOwner
         | SiteEvent::SlowDisks => super::pauses::play(site, event).await,
         SiteEvent::UnseenHang | SiteEvent::UnseenHangOfAll => {

@@ -14,7 +14,7 @@ use ha_core::base::units::millis;
 /// A machine that is silent for longer may be taken for dead.
 pub(super) const LONGEST_FREEZE: u64 = 10_000;
 /// An owner that regains the VIP within this time must have kept its sessions.
-const LONGEST_PAUSE: u64 = 15_000;
+const LONGEST_PAUSE: u64 = 30_000;
 /// A clean stop waits this long for the jobs that keep moving.
 pub(super) const STOP_WAIT: u64 = 300_000;
 /// The same for a machine that is alone, and for a job that has stalled.
@@ -185,14 +185,7 @@ fn check_lost_lease(site: &Site, activity: Activity, owner: usize, handover: Opt
     let lost_quorum = site.with(|m| m.judge.quorum_lost_at >= Some(since));
     let must_stop = lost_quorum && !site.setup.has_survivors();
     if must_stop || had(&[Trouble::Frozen, Trouble::Unplugged]) {
-        let was_missed = site.with(|m| m.judge.missed_at[owner] >= Some(since));
-        let was_unfit = had(&[
-            Trouble::Frozen,
-            Trouble::FullDisk,
-            Trouble::NoSourcePorts,
-            Trouble::ShuttingDown,
-        ]);
-        let may_be_replaced = was_missed || was_unfit;
+        let may_be_replaced = site.machine(owner, |m| m.silence_since(since) > LONGEST_FREEZE);
         return site.spawn_routine(check_next_owner(
             site.clone(),
             owner,
@@ -247,7 +240,7 @@ pub(super) fn on_clean_stop(site: &Site, node: usize, began_at: u64) {
 }
 
 /// The job is rightly lost if the VIP has no owner for the whole pause, or if another node replaces an
-/// owner that was silent or unfit.
+/// owner that was silent for longer than a freeze.
 async fn check_next_owner(
     site: Site,
     former: usize,

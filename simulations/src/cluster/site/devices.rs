@@ -184,7 +184,7 @@ async fn transfer(
 ) -> Result<(), Failure> {
     let route = session.route;
     if !session.is_trial() {
-        affinity::on_session(site, route);
+        affinity::on_session(site, route, session.entry().accepted_at);
     }
     if site.setup.warmup(route.backend) > 0 && site.machine(route.node, |m| m.is_cold()) {
         // The warm-up rule has just judged whether the device may be there.

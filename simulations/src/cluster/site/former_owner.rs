@@ -27,6 +27,12 @@ pub(super) fn on_accepted(site: &Site, activity: Activity, node: usize) {
 /// `host` has an open session.
 pub(super) fn check_sending(site: &Site, host: &Host) {
     let Some(handover) = host.handover() else {
+        if host.gate.is_finishing() {
+            site.violate(format!(
+                "former owner sends: node-{} has heard no VIP owner since its pause",
+                host.node
+            ));
+        }
         return;
     };
     let unheard_for = host.clock() - handover.heard_at;

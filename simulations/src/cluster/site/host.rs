@@ -1,4 +1,4 @@
-//! What one agent's proxy and kernel keep in order to carry connections over a planned move.
+//! What one agent's proxy and kernel keep in order to carry connections over a move of the VIP.
 
 use super::now;
 use crate::cluster::planted::Planted;
@@ -10,7 +10,8 @@ use ha_core::base::id::ServerId;
 use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
 use ha_core::control::carry_over::{
-    CarriedSession, Connections, FINISH_MAX, PERMIT, PassedConnections, Remainder, SessionOrder,
+    CarriedSession, Connections, EarlyDepartures, FINISH_MAX, PERMIT, PassedConnections, Remainder,
+    SessionOrder,
 };
 use ha_core::control::cut_jobs::Job;
 use ha_core::control::emptying::{OpenSession, Path, SessionState};
@@ -57,8 +58,13 @@ struct State {
     passed: PassedConnections,
     /// The passed connections whose client has moved since the last `pass_on`.
     left: Vec<ClientConnection>,
+    early: EarlyDepartures,
     withhold_until: Option<Instant>,
     handover: Option<Handover>,
+    /// The gate's count of resets when the sessions paused, until the next hold.
+    paused_with: Option<u64>,
+    /// The connections that the standbys know as idle.
+    listed_idle: BTreeSet<ClientConnection>,
     connects: BTreeMap<ServerId, ConnectFilter>,
 }
 
@@ -111,7 +117,19 @@ impl Host {
     }
 
     pub fn on_hold(&self) {
-        lock(&self.state).handover = None;
+        let mut state = lock(&self.state);
+        state.handover = None;
+        state.paused_with = None;
+    }
+
+    pub fn pause(&self) {
+        self.gate.pause();
+        lock(&self.state).paused_with = Some(self.gate.resets());
+    }
+
+    /// Whether connections have outlasted the last release.
+    pub fn has_remainder(&self) -> bool {
+        self.gate.is_finishing() || lock(&self.state).paused_with == Some(self.gate.resets())
     }
 
     /// Ends the lease, and resets the open connections or lets them finish.
@@ -125,6 +143,8 @@ impl Host {
             heard_at: self.clock(),
             asked_at: self.clock(),
         });
+        // The next owner awaits the list before it tickles.
+        lock(&self.state).listed_idle.clear();
         if why == ReleaseReason::Finish && self.planted != Planted::HandoverResetsJobs {
             trace::note(&format!("node-{} finishes its connections", self.node));
             self.finish(self.clock() + PERMIT);
@@ -225,6 +245,9 @@ impl Host {
             s.client.ip() == client && s.server.is_some_and(|id| servers.contains(&id))
         };
         let state = &mut *lock(&self.state);
+        for server in servers {
+            state.early.record(self.clock(), client, *server);
+        }
         for (connection, session) in &state.own {
             if is_left(*session) {
                 state
@@ -252,8 +275,16 @@ impl Host {
         let state = lock(&self.state);
         let passed = state.passed.get(&entry.connection);
         if passed.is_some_and(|to| to.mac == entry.host.mac()) {
-            Verdict::Pass
-        } else if state.withhold_until > Some(self.clock()) {
+            return Verdict::Pass;
+        }
+        let withholds = state.withhold_until > Some(self.clock());
+        drop(state);
+        let is_tickled = lock(&entry.host.state)
+            .listed_idle
+            .contains(&entry.connection);
+        let is_forgotten =
+            self.planted == Planted::TakeoverResetsJobs && entry.host.handover().is_none();
+        if withholds && !is_tickled && !is_forgotten {
             Verdict::Drop
         } else {
             Verdict::Reset
@@ -277,7 +308,17 @@ impl Host {
     }
 
     pub(super) fn on_owner_heard(&self) {
-        if let Some(handover) = &mut lock(&self.state).handover {
+        let mut state = lock(&self.state);
+        if state.paused_with.is_some() {
+            // For the judge, this reply is the handover. It holds back no SYN.
+            state.handover.get_or_insert(Handover {
+                at: 0,
+                element: None,
+                heard_at: self.clock(),
+                asked_at: self.clock(),
+            });
+        }
+        if let Some(handover) = &mut state.handover {
             handover.heard_at = self.clock();
         }
     }
@@ -302,14 +343,14 @@ impl CarryOverHost for Host {
     }
 
     fn remainder(&self) -> Option<Remainder> {
-        self.gate.is_finishing().then(|| Remainder {
+        self.has_remainder().then(|| Remainder {
             macs: [(VIP, self.mac())].into(),
             connections: self.connections().into_keys().collect(),
         })
     }
 
     fn prolong(&self, until: Instant) {
-        if self.gate.is_finishing() {
+        if self.has_remainder() {
             self.finish(until);
         }
     }
@@ -330,20 +371,34 @@ impl CarryOverHost for Host {
     }
 
     fn reset_remainder(&self) {
-        if self.gate.is_finishing() {
+        if self.has_remainder() {
             trace::note(&format!("node-{} stops finishing", self.node));
             self.gate.close();
         }
     }
 
     fn withhold_resets(&self, until: Option<Instant>) {
-        lock(&self.state).withhold_until = until;
+        let mut state = lock(&self.state);
+        state.withhold_until = until;
+        if let Some(until) = until {
+            state.early.on_awaited(self.clock(), until);
+        }
     }
 
     fn pass_on(&self, passed: &PassedConnections, _: &Routes) -> Vec<ClientConnection> {
         let mut state = lock(&self.state);
         state.passed.clone_from(passed);
-        std::mem::take(&mut state.left)
+        let mut left = std::mem::take(&mut state.left);
+        for (connection, passed) in passed {
+            if let Some(server) = passed.session.and_then(|session| session.server)
+                && state
+                    .early
+                    .has_left(self.clock(), connection.client.ip(), server)
+            {
+                left.push(*connection);
+            }
+        }
+        left
     }
 }
 
@@ -423,6 +478,16 @@ impl Entry {
         }
     }
 
+    /// Only the VIP owner tells the standbys.
+    pub fn list_as(&self, is_idle: bool) {
+        let listed = &mut lock(&self.host.state).listed_idle;
+        if !is_idle || self.host.gate.is_finishing() {
+            listed.remove(&self.connection);
+        } else if self.host.owns_vip() {
+            listed.insert(self.connection);
+        }
+    }
+
     pub fn is_closed(&self) -> bool {
         lock(&self.host.state).closed.contains(&self.connection)
     }
@@ -446,6 +511,7 @@ impl Drop for Entry {
         state.orders.remove(&self.connection);
         state.unanswered.remove(&self.connection);
         state.closed.remove(&self.connection);
+        state.listed_idle.remove(&self.connection);
         state.documents.remove(&self.connection);
     }
 }

@@ -23,10 +23,6 @@ pub(super) struct Judge {
     pub disk_full_at: Option<u64>,
     /// When the clock of a machine that had just booted and owned the VIP was last wrong.
     pub clock_trusted_at: Option<u64>,
-    /// When each node was last silent while another node could have replaced it.
-    pub missed_at: [Option<u64>; 4],
-    /// When no node was last heard.
-    all_silent_at: u64,
     voters: Vec<Vec<usize>>,
 }
 
@@ -98,7 +94,6 @@ pub(super) async fn watch(site: Site) {
         let has_quorum = has_quorum(&site);
         observe_cluster(&site, has_quorum);
         observe_agents(&site);
-        observe_silences(&site);
         count_downtime(&site, has_quorum);
         waits::check(&site, has_quorum);
         affinity::check_splits(&site);
@@ -171,23 +166,6 @@ fn observe_agents(site: &Site) {
             }
         });
     }
-}
-
-fn observe_silences(site: &Site) {
-    let silent = Vec::from_iter(
-        site.nodes()
-            .filter(|n| !site.machine(*n, Machine::is_heard)),
-    );
-    let are_all_silent = silent.len() == site.universe.size();
-    site.with(|m| {
-        if are_all_silent {
-            m.judge.all_silent_at = now();
-        } else if now() > m.judge.all_silent_at + super::pauses::PORT_SKEW + TICK {
-            for node in silent {
-                m.judge.missed_at[node] = Some(now());
-            }
-        }
-    });
 }
 
 fn count_downtime(site: &Site, has_quorum: bool) {

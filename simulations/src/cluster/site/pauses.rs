@@ -10,7 +10,7 @@ use ha_core::control::controller::{Event, HandoverReason};
 use std::time::Duration;
 
 /// The ports of a switch resume within this time of each other.
-pub(super) const PORT_SKEW: u64 = 500;
+const PORT_SKEW: u64 = 500;
 const SLOW_FLUSH: Duration = Duration::from_millis(1200);
 
 pub(super) async fn play(site: &Site, event: SiteEvent) {
@@ -35,6 +35,7 @@ pub(super) async fn play(site: &Site, event: SiteEvent) {
                 })
                 .await;
             }
+            SiteEvent::FrozenOwner => site.suffer(owner, Trouble::Frozen, lasts).await,
             SiteEvent::FrozenFormerOwner => {
                 move_vip(site);
                 world_ms(site.between(1000, 3000)).await;
@@ -51,7 +52,10 @@ pub(super) async fn play(site: &Site, event: SiteEvent) {
 pub(super) fn spares_every_job(site: &Site) -> bool {
     let is_pause = matches!(
         site.setup.event,
-        SiteEvent::SwitchPause | SiteEvent::FrozenStandbys | SiteEvent::FrozenFormerOwner
+        SiteEvent::SwitchPause
+            | SiteEvent::FrozenStandbys
+            | SiteEvent::FrozenOwner
+            | SiteEvent::FrozenFormerOwner
     );
     is_pause && !site.setup.demands_purge()
 }

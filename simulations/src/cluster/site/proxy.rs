@@ -209,7 +209,7 @@ impl Accepted {
             });
         }
         former_owner::check_sending(&self.site, host);
-        if host.gate.is_finishing() {
+        if host.gate.is_finishing() || self.verdict().is_some() {
             waits::on_former_owner(&self.site, self.activity, self.owner);
         }
         None

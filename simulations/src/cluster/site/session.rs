@@ -120,6 +120,9 @@ impl Session {
         self.report_sign(clock, &view, seen);
         self.watch_reply(seen);
         self.follow_document(clock, seen);
+        if self.is_connected() {
+            self.accepted.entry.list_as(seen.is_idle());
+        }
         let resets = self
             .accepted
             .site

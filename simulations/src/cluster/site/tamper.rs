@@ -46,6 +46,7 @@ pub(super) const fn scenario(planted: Planted) -> Option<(&'static str, SiteEven
         | Planted::KeepsIdleConnections
         | Planted::ForgetsIdleSessions => ("custom", SiteEvent::PatchNight),
         Planted::HidesCutJobs => ("custom", SiteEvent::AbsenceWithCrash),
+        Planted::TakeoverResetsJobs => ("custom", SiteEvent::FrozenOwner),
         Planted::PauseResetsJobs => ("custom", SiteEvent::Backup),
         Planted::OverlooksHang | Planted::InventsHang => {
             ("blueprint-tracker", SiteEvent::UnseenHang)

@@ -2,14 +2,18 @@
 
 use super::Checked;
 use super::site::{Fault, Site, any_of, ensure};
-use crate::cluster::scheduler::{below, between};
+use crate::cluster::agent;
+use crate::cluster::scheduler::{below, between, spawn_on, world_ms};
 use crate::cluster::segment::Port;
+use ha_core::control::controller::{Event, HandoverReason};
 use ha_core::model::AdminState;
 use ha_core::state::command::{AdminChange, AdminTarget, Command};
 use std::cmp::Reverse;
+use std::time::Duration;
 
 /// The longest gap when a survivor hands over to a leader.
 const HANDOVER_WITHIN: u64 = 500;
+const SAMPLE: u64 = 20;
 
 /// The best candidate claims, and a better one does not displace it. It becomes the leader if it can,
 /// and otherwise yields to one.
@@ -67,16 +71,7 @@ pub(super) async fn candidates(site: &mut Site<'_>) -> Checked {
 pub(super) async fn maintenance(site: &mut Site<'_>) -> Checked {
     let (leader, _) = site.leader().await?;
     let patched = site.any_server_but(leader);
-    site.commit(Command::SetAdmin {
-        target: AdminTarget::Node(site.universe.id_of(patched)),
-        order: AdminChange {
-            state: AdminState::Maintenance,
-            ..AdminChange::default()
-        },
-        force: true,
-        expect: None,
-    })
-    .await?;
+    site.commit(maintenance_of(site, patched)).await?;
     for node in site.nodes().into_iter().filter(|node| *node != patched) {
         site.set(node, Some(Fault::PowerLoss));
     }
@@ -91,6 +86,75 @@ pub(super) async fn maintenance(site: &mut Site<'_>) -> Checked {
     ensure(gap <= HANDOVER_WITHIN, || {
         format!("handover: the VIP was silent for {gap} ms")
     })
+}
+
+/// The election of a planned move outlasts a survivor's wait. That costs one gap, and the VIP still
+/// ends up on the node that was elected.
+pub(super) async fn slow_move(site: &mut Site<'_>) -> Checked {
+    let (former, leader) = site.leader().await?;
+    let flush = Duration::from_millis(between(400, 900));
+    let is_patch = below(2) == 0;
+    site.pass(2000).await?;
+    site.must_serve = false;
+    set_flush_time(site, flush);
+    if is_patch {
+        let command = agent::stamped(&leader, maintenance_of(site, former));
+        spawn_on(
+            former,
+            async move { leader.consensus.propose(command).await },
+        );
+    } else {
+        leader.driver.send(Event::MoveLeader {
+            to: None,
+            reason: HandoverReason::Operator("the scenario".to_owned()),
+        });
+    }
+    let mut gaps = 0;
+    let mut silent_for = 0;
+    let mut was_bridged = false;
+    let mut elected = None;
+    for _ in 0..site.scaled(40_000) / SAMPLE {
+        world_ms(SAMPLE).await;
+        let owners = site.owners();
+        let leader = site.universe.leader().map(|(node, _)| node);
+        elected =
+            elected.or(leader.filter(|node| *node != former && site.servers().contains(node)));
+        was_bridged |= owners.iter().any(|node| site.is_survivor(*node));
+        silent_for = if owners.is_empty() {
+            silent_for + SAMPLE
+        } else {
+            0
+        };
+        gaps += u32::from(silent_for == HANDOVER_WITHIN);
+    }
+    if was_bridged {
+        site.count("moves bridged by a survivor");
+    }
+    let owners = site.owners();
+    set_flush_time(site, Duration::ZERO);
+    site.must_serve = true;
+    ensure(gaps <= 1, || format!("handover: one move cost {gaps} gaps"))?;
+    ensure(owners.len() == 1 && owners == elected.as_slice(), || {
+        format!("handover: {owners:?} own the VIP after the election of {elected:?}")
+    })
+}
+
+fn set_flush_time(site: &Site<'_>, time: Duration) {
+    for node in site.nodes() {
+        site.universe.with(|s| s.nodes[node].disk.slow_down(time));
+    }
+}
+
+fn maintenance_of(site: &Site<'_>, node: usize) -> Command {
+    Command::SetAdmin {
+        target: AdminTarget::Node(site.universe.id_of(node)),
+        order: AdminChange {
+            state: AdminState::Maintenance,
+            ..AdminChange::default()
+        },
+        force: true,
+        expect: None,
+    }
 }
 
 /// No survivor claims an address for which a machine outside the cluster answers.

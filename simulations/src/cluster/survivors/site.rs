@@ -97,7 +97,12 @@ impl<'a> Site<'a> {
                 _ => s.segment.ports.remove(&node),
             };
             let pairs = nodes.iter().flat_map(|a| nodes.iter().map(|b| (*a, *b)));
-            let is_apart = |a, b| self.setup.shares_network && !s.segment.connects(a, b);
+            // All the adapters of a guest share its hypervisor's uplink.
+            let lacks_uplink = |node| s.segment.port(node) == Port::NoUplink;
+            let is_apart = |a, b| {
+                (self.setup.shares_network || lacks_uplink(a) || lacks_uplink(b))
+                    && !s.segment.connects(a, b)
+            };
             s.network.cut = pairs
                 .filter(|&(a, b)| a != b && (is_blocked(a) || is_blocked(b) || is_apart(a, b)))
                 .collect();
@@ -114,6 +119,15 @@ impl<'a> Site<'a> {
         {
             trace::note(&format!("FAULT hosts answer: {answer}"));
         }
+    }
+
+    pub fn set_gateway(&self, answers: bool) {
+        trace::note(&format!("FAULT gateway answers: {answers}"));
+        self.universe.with(|s| s.segment.is_gateway_down = !answers);
+    }
+
+    pub fn count(&self, what: &'static str) {
+        self.universe.with(|s| s.counts.add(what));
     }
 
     pub fn set_all(&mut self, fault: Option<Fault>) {
@@ -143,7 +157,12 @@ impl<'a> Site<'a> {
     fn is_healthy(&self, node: usize) -> bool {
         let is_broken = matches!(
             self.faults.get(&node),
-            Some(Fault::PowerLoss | Fault::Kill | Fault::Freeze | Fault::Switch(Port::Dead))
+            Some(
+                Fault::PowerLoss
+                    | Fault::Kill
+                    | Fault::Freeze
+                    | Fault::Switch(Port::Dead | Port::NoUplink)
+            )
         );
         !is_broken && !self.is_fenced(node)
     }

@@ -20,6 +20,8 @@ pub(super) fn scenario(planted: Planted) -> Option<Scenario> {
         Planted::RivalIgnored => Scenario::Split,
         Planted::PeerIgnored => Scenario::DeadPath,
         Planted::RelayLost => Scenario::PortIsolation,
+        Planted::GuestProvesLink | Planted::ForgetsGateway => Scenario::Uplink,
+        Planted::SurvivorUndoesMove => Scenario::SlowMove,
         Planted::StopsAtOnce => Scenario::Leaving,
         Planted::RemovalIgnored => Scenario::Removal,
         Planted::GenerationIgnored => Scenario::Recovery,
@@ -32,9 +34,13 @@ pub fn on_event(universe: &Universe, me: usize, event: &mut Event) {
     match event {
         Event::SegmentAnswered { answer, .. } => match universe.planted {
             Planted::RenewsOnSilence => answer.is_live |= holds(),
+            Planted::GuestProvesLink => answer.gateway_answered = answer.is_live,
             Planted::ForeignAnswerIgnored => answer.vip_answered = false,
             _ => {}
         },
+        Event::Released { .. } if universe.planted == Planted::SurvivorUndoesMove => {
+            *event = Event::Tick;
+        }
         Event::Beacon { beacon, on_segment } => match (universe.planted, beacon.kind) {
             (Planted::LeaderSkipsProbe, Role(Survivor)) => beacon.kind = Role(Owner),
             (Planted::LeaderAlwaysProbes, Role(Owner)) => *on_segment = None,

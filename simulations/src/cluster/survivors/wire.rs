@@ -26,14 +26,17 @@ pub async fn query(universe: Arc<Universe>, me: usize, query: SegmentQuery) -> S
         let has_member =
             (1..=universe.size()).any(|n| s.nodes[n].powered && s.segment.connects(me, n));
         let has_owner = s.segment.sees_another_owner(me) || s.segment.has_foreign_owner;
+        let is_live = (has_host || (has_member && query.members_count)) && arrives(s);
         SegmentAnswer {
-            is_live: (has_host || (has_member && query.members_count)) && arrives(s),
+            is_live,
+            gateway_answered: is_live && s.segment.hears_gateway(me),
             vip_answered: query.topic == QueryTopic::Vip && has_owner && arrives(s),
             has_member_mac: !s.segment.has_foreign_owner,
             paths: None,
         }
     });
-    if !answer.is_live || query.topic == QueryTopic::Vip {
+    let awaits_gateway = query.asks_gateway && !answer.gateway_answered;
+    if !answer.is_live || awaits_gateway || query.topic == QueryTopic::Vip {
         scheduler::sleep(query.within).await;
     }
     answer

@@ -107,6 +107,11 @@ impl Finishing {
         }
     }
 
+    /// The connections were paused before the move, so a job may look idle until TCP retransmits.
+    pub fn allow_for_pause(&mut self) {
+        self.recovered_at = self.began + SILENCE_MAX;
+    }
+
     pub const fn macs(&self) -> &BTreeMap<IpAddr, Mac> {
         &self.macs
     }

@@ -77,10 +77,11 @@ impl Ledger {
         orders
     }
 
-    /// Whether the list of this node's handover in `term` has arrived.
-    pub fn has_list(&self, node: NodeId, term: u64) -> bool {
-        let former = self.former_owners.get(&node);
-        former.is_some_and(|former| former.list.has_released && former.list.term >= term)
+    /// Whether a list has arrived `since` that time, which the node sent after its release in `term`.
+    pub fn has_list(&self, node: NodeId, term: u64, since: Instant) -> bool {
+        self.former_owners.get(&node).is_some_and(|former| {
+            former.list.has_released && former.list.term >= term && former.heard_at >= since
+        })
     }
 
     /// Forgets the nodes that have failed. A former owner may be silent for as long as an owner.

@@ -270,15 +270,15 @@ fn an_overtaken_list_is_ignored() {
 fn each_handover_needs_its_own_list() {
     let mut ledger = Ledger::default();
     ledger.receive(at_ms(0), node(1), list(5, 1, &[]));
-    assert!(ledger.has_list(node(1), 5));
-    assert!(!ledger.has_list(node(1), 6));
-    assert!(!ledger.has_list(node(2), 5));
+    assert!(ledger.has_list(node(1), 5, at_ms(0)));
+    assert!(!ledger.has_list(node(1), 6, at_ms(0)));
+    assert!(!ledger.has_list(node(2), 5, at_ms(0)));
     let regained = CarriedList {
         has_released: false,
         ..list(5, 2, &[])
     };
     ledger.receive(at_ms(0), node(1), regained);
-    assert!(!ledger.has_list(node(1), 5));
+    assert!(!ledger.has_list(node(1), 5, at_ms(0)));
 }
 
 #[test]
@@ -355,10 +355,38 @@ fn the_strongest_order_is_repeated_until_its_session_ends() {
 fn a_node_without_the_vip_keeps_a_list_for_the_whole_pause() {
     let mut ledger = Ledger::default();
     ledger.receive(at_ms(0), node(1), list(5, 1, &[1]));
-    for ms in (0..=17_000).step_by(250) {
+    for ms in (0..=32_000).step_by(250) {
         // The lease outlasts the start of the outage, and returns briefly.
         let owns_vip = ms < 1500 || (9000..10_500).contains(&ms);
         ledger.expire(at_ms(ms), Duration::from_millis(1600), owns_vip);
-        assert_eq!(ledger.is_empty(), ms == 17_000, "{ms} ms");
+        assert_eq!(ledger.is_empty(), ms == 32_000, "{ms} ms");
     }
+}
+
+#[test]
+fn a_silent_owner_is_awaited_until_its_list_arrives_or_for_twelve_seconds() {
+    for (listed_at, done_at) in [(500, 13_000), (6000, 6000)] {
+        let mut awaited = AwaitedLists::default();
+        let mut ledger = Ledger::default();
+        awaited.on_owner_heard(at_ms(1000), node(1));
+        assert_eq!(awaited.until(), None, "it may still own the VIP");
+        assert!(awaited.on_hold(at_ms(3000), |_| true));
+        assert!(!awaited.on_hold(at_ms(3300), |_| true));
+        // A list from before the last lease describes an earlier pause.
+        ledger.receive(at_ms(listed_at), node(1), list(5, 1, &[1]));
+        for ms in (listed_at.max(3500)..=done_at).step_by(500) {
+            assert_eq!(awaited.until(), Some(at_ms(13_000)), "{ms} ms");
+            awaited.end(&awaited.clone().completed(at_ms(ms), &ledger));
+        }
+        assert_eq!(awaited.until(), None);
+    }
+}
+
+#[test]
+fn a_witness_and_a_long_gone_owner_are_not_awaited() {
+    let mut awaited = AwaitedLists::default();
+    awaited.on_owner_heard(at_ms(0), node(1));
+    awaited.on_owner_heard(at_ms(11_000), node(3));
+    assert!(!awaited.on_hold(at_ms(12_000), |n| n != node(3)));
+    assert_eq!(awaited.until(), None);
 }

@@ -63,11 +63,13 @@ impl Situation<'_> {
     /// An only voter keeps its quorum when it loses the network, while a survivor may take over.
     pub(super) fn cut_off_leader(&self) -> Option<Condition> {
         let (facts, own) = (self.facts, self.reports.get(&self.me)?);
-        let is_cut_off = own.segment_fault == Some(SegmentFault::NoHost)
-            || matches!(
-                self.confirmation,
-                Confirmation::Unconfirmed(SegmentProbe::Silent | SegmentProbe::Failed)
-            );
+        let is_cut_off = matches!(
+            own.segment_fault,
+            Some(SegmentFault::NoHost | SegmentFault::NoGateway)
+        ) || matches!(
+            self.confirmation,
+            Confirmation::Unconfirmed(SegmentProbe::Silent | SegmentProbe::Failed)
+        );
         let may_have_survivor = facts.survivors_possible()
             && !facts.config.virtual_ips.is_empty()
             && self.unreachable.iter().any(|node| facts.is_server(*node));

@@ -45,12 +45,10 @@ pub enum Action {
         number: u64,
         sessions: SessionFate,
     },
-    /// Reset the paused sessions, because another node owns the VIPs.
+    /// Reset the paused sessions, because another node owns the VIPs and cannot pass them on.
     ResetSessions,
-    /// Reset no unknown connection until this former survivor has listed those that it finishes.
-    AwaitConnections {
-        from: NodeId,
-    },
+    /// Store whether a gateway answers this machine, for the next start.
+    RememberGateway(bool),
     /// Start an election with a pre-vote, because the leader is silent and it is this node's turn.
     Campaign,
     Transfer {
@@ -107,7 +105,7 @@ pub enum Action {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SessionFate {
     Reset,
-    /// They wait, because this node may regain the VIP.
+    /// They wait until this node regains the VIP, or another owner passes them on.
     Pause,
     /// They [continue](crate::control::carry_over) through the next owner.
     Finish,

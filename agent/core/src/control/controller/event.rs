@@ -10,7 +10,7 @@ use crate::control::emptying::Emptied;
 use crate::control::hooks::NodeDetails;
 use crate::control::lease::{Lease, LeaseRefusal, VoterSets};
 use crate::control::owner_probe::Polling;
-use crate::control::survivor::{PathFaults, SegmentFault};
+use crate::control::survivor::{BeaconKind, PathFaults, SegmentFault, SegmentRole};
 use crate::control::survivor::{Round, SegmentAnswer, VipBeacon};
 use crate::control::vip_check::ApplicationPhase;
 use crate::control::vip_probe::VipObservation;
@@ -343,6 +343,8 @@ pub enum Event {
     Emptied(Emptied),
     /// The connections to the local ports have just been counted. `None`: they are unknown.
     LocalConnections(Option<u32>),
+    /// The machine's administrator lets this node serve without an answer of the gateway.
+    ForgetGateway,
     /// A request to transfer leadership.
     MoveLeader {
         /// The target, or `None` for the best successor.
@@ -379,7 +381,20 @@ impl Event {
             Event::FormerOwners(_) => "former owners",
             Event::Emptied(_) => "emptied",
             Event::LocalConnections(_) => "local connections",
+            Event::ForgetGateway => "forget gateway",
             Event::MoveLeader { .. } => "leadership transfer",
+        }
+    }
+
+    /// The node that may own the VIPs, as this event shows.
+    pub const fn possible_owner(&self) -> Option<NodeId> {
+        match self {
+            Event::LeaseGranted { to } => Some(*to),
+            Event::Beacon { beacon, .. } => match beacon.kind {
+                BeaconKind::Role(SegmentRole::Owner | SegmentRole::Survivor) => Some(beacon.node),
+                _ => None,
+            },
+            _ => None,
         }
     }
 }

@@ -202,6 +202,11 @@ impl Controller {
         let until = until.or(granted.filter(|_| self.ownership.has_held()));
         let gone = until.map_or(now, |until| until + beyond);
         let carries_over = handover_policy::carries_over(&context_of!(self), to, &reason);
+        if self.survival.is_cut_off(now) {
+            self.ownership.strand_sessions();
+        }
+        let was_owner = self.ownership.holding().is_some();
+        self.survival.on_handover(now, was_owner);
         self.ownership.hand_over(carries_over, actions);
         self.term.grants.release();
         self.term.handover = Some(Handover::start(

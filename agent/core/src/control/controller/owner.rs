@@ -21,7 +21,7 @@
 //! It is ineligible, and another node can be elected. | `takeover`
 //! A check of the VIP bars it, is pending, or fails while a better node may exist. | `takeover`
 //! It won the election while warming up or out of service, and a better node may exist. | `application`
-//! Survivors are possible, and one may be answering for the VIP, or no host answers. | `survival`
+//! Survivors are possible, and one may be answering for the VIP, or no host or gateway answers. | `survival`
 //! No interface with a VIP has a carrier. | `leader`
 //!
 //! # Why the leader hands over
@@ -42,7 +42,7 @@
 //! 3 | The drain of a failover-only owner expires, and `ready` follows it. | `Planned` | `drains`
 //! 4 | The Raft log is stuck. | `Forced` | `handover_policy`
 //! 5 | No quorum grants the lease. | `Advisable` | `handover_policy`
-//! 6 | A survivor serves, has the log and can write. | `Forced`, to the survivor | `successor`
+//! 6 | A survivor serves, has the log and can write, and did not claim during a handover. | `Forced`, to the survivor | `successor`
 //! 7 | The leader is a witness, is ineligible, or reaches no host. | `Forced`, and later `LastResort` | `handover_policy`
 //! 7 | The owner has run out of sockets, and no owner has moved for that within an hour. Until then it counts as eligible here. | `Forced` | `shortage`
 //! 8 | The leader is in maintenance. | `Needed` | `handover_policy`

@@ -5,13 +5,13 @@ mod old_term;
 pub mod phase;
 
 use super::inputs::Inputs;
-use super::owner::disks;
 use super::owner::ownership::Ownership;
 use super::{Action, DropReason};
 use crate::base::id::{Epoch, NodeId};
 use crate::base::network::Network;
 use crate::base::time::Instant;
 use crate::base::version::CURRENT;
+use crate::control::carry_over;
 use crate::control::lease::LeaseGrants;
 use crate::control::lineage::StaleReason;
 use crate::control::survivor::{
@@ -41,6 +41,8 @@ pub(super) struct Survival {
     /// When this node last changed from a survivor to an owner with quorum.
     elected_at: Option<Instant>,
     is_unconfirmed: bool,
+    /// The last [`Action::RememberGateway`]. It outlasts the arbiter.
+    knows_gateway: bool,
     /// The commit index at which this node heard a newer generation. Only a quorum can pass it.
     superseded_at: Option<u64>,
     next_reply: Instant,
@@ -91,9 +93,50 @@ impl Survival {
         }
     }
 
-    pub fn on_answer(&mut self, now: Instant, round: Round, answer: SegmentAnswer) {
+    pub fn on_answer(
+        &mut self,
+        now: Instant,
+        round: Round,
+        answer: SegmentAnswer,
+        actions: &mut Vec<Action>,
+    ) {
         if let Some(arbiter) = &mut self.arbiter {
             arbiter.on_answer(now, round, answer);
+        }
+        self.remember_gateway(actions);
+    }
+
+    pub const fn recall_gateway(&mut self, is_known: bool) {
+        self.knows_gateway = is_known;
+    }
+
+    /// Lets any host prove this node's link, until the gateway answers again.
+    pub fn forget_gateway(&mut self, actions: &mut Vec<Action>) {
+        if let Some(arbiter) = &mut self.arbiter {
+            arbiter.gateway.is_known = false;
+        }
+        self.remember_gateway(actions);
+    }
+
+    fn remember_gateway(&mut self, actions: &mut Vec<Action>) {
+        if let Some(arbiter) = &self.arbiter
+            && arbiter.gateway.is_known != self.knows_gateway
+        {
+            self.knows_gateway = arbiter.gateway.is_known;
+            actions.push(Action::RememberGateway(self.knows_gateway));
+        }
+    }
+
+    /// A leader hands over. `was_owner`: it is this node, and it had the VIPs until now.
+    pub fn on_handover(&mut self, now: Instant, was_owner: bool) {
+        let Some(arbiter) = &mut self.arbiter else {
+            return;
+        };
+        if arbiter.heard_survivor(now).is_none() {
+            self.offer.on_handover(now);
+        }
+        if was_owner {
+            arbiter.let_others_claim_first(now);
         }
     }
 
@@ -177,8 +220,8 @@ impl Survival {
             // A change of the timeout that keeps the lease must not interrupt a survivor.
             arbiter.timing = timing;
         } else {
-            self.arbiter =
-                timing.map(|timing| Arbiter::new(now, timing, ownership.holding().is_some()));
+            let owns = ownership.holding().is_some();
+            self.arbiter = timing.map(|timing| Arbiter::new(now, timing, owns, self.knows_gateway));
         }
         if let Some(arbiter) = &mut self.arbiter {
             arbiter.preserve_waits(now, !is_only_server(inputs));
@@ -221,6 +264,12 @@ impl Survival {
         until: Instant,
         led_since: Instant,
     ) -> Option<Instant> {
+        let granted_at = inputs.other_members().filter_map(|node| grants.heard(node));
+        if let Some(arbiter) = &mut self.arbiter
+            && let Some(at) = granted_at.max()
+        {
+            arbiter.gateway.on_company(at);
+        }
         if self
             .serving
             .is_some_and(|serving| led_since < serving.since)
@@ -397,6 +446,7 @@ impl Survival {
                 members: others.flat_map(|m| [m.address, m.listen.ip()]).collect(),
                 servers: servers.filter_map(|p| p.address()).collect(),
                 members_count: round.members_count,
+                asks_gateway: round.asks_gateway,
                 topic,
                 within,
                 relayed: beacon.filter(|_| round.is_relayed),
@@ -511,7 +561,12 @@ impl Survival {
             BeaconKind::Role(SegmentRole::Ready) => DropReason::Handover,
             _ => DropReason::NotEligible,
         };
-        if why == DropReason::Handover && disks::finishes_after_yield(&inputs.facts, &inputs.own) {
+        // The lists need the peer port. A node that cannot write may not know the leader regardless.
+        let reaches_leader = inputs.raft.leader == Some(to.node) || inputs.own.cannot_write;
+        if why == DropReason::Handover
+            && reaches_leader
+            && carry_over::can_finish(&inputs.facts, &inputs.own)
+        {
             ownership.carry_over();
         }
         self.stop_serving(ownership, why, actions);

@@ -7,7 +7,7 @@ use std::time::Duration;
 /// The limit of a machine that is alone, as on a UPS, and of a job that has stopped moving.
 pub const ALONE_WAIT: Duration = Duration::from_secs(60);
 /// A machine that is alone for less may only be in a pause, which its jobs survive.
-const ALONE_CONFIRMED_AFTER: Duration = outlasting(30, &[PAUSE_MAX]);
+const ALONE_CONFIRMED_AFTER: Duration = outlasting(35, &[PAUSE_MAX]);
 
 /// The time limit of one wait, on this node's monotonic clock.
 #[derive(Clone, Copy, Debug)]

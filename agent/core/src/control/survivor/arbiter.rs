@@ -7,6 +7,7 @@
 //! ```
 
 mod deference;
+mod gateway;
 mod resumption;
 mod stale_replies;
 #[cfg(test)]
@@ -22,6 +23,7 @@ use super::{
 use crate::base::id::NodeId;
 use crate::base::time::Instant;
 use deference::Deference;
+use gateway::GatewayProof;
 use resumption::Resumption;
 use stale_replies::StaleReplies;
 use std::time::Duration;
@@ -90,6 +92,7 @@ pub(crate) struct Arbiter {
     survivor: Option<(NodeId, Instant)>,
     deference: Deference,
     faults: FaultTracker,
+    pub(crate) gateway: GatewayProof,
     pub(crate) paths: PathMonitor,
     pub(crate) stale_replies: StaleReplies,
     pub(crate) resumption: Resumption,
@@ -97,7 +100,12 @@ pub(crate) struct Arbiter {
 
 impl Arbiter {
     /// `owns`: the node has the VIPs already, from before survivors were possible.
-    pub(crate) fn new(now: Instant, timing: SegmentTiming, owns: bool) -> Self {
+    pub(crate) fn new(
+        now: Instant,
+        timing: SegmentTiming,
+        owns: bool,
+        knows_gateway: bool,
+    ) -> Self {
         let mut deference = Deference::default();
         deference.on_absence(now, timing);
         Arbiter {
@@ -128,6 +136,7 @@ impl Arbiter {
             survivor: None,
             deference,
             faults: FaultTracker::default(),
+            gateway: GatewayProof::new(now, knows_gateway),
             paths: PathMonitor::default(),
             stale_replies: StaleReplies::default(),
             resumption: Resumption::new(now),
@@ -167,6 +176,12 @@ impl Arbiter {
             self.is_announcing &= self.is_wait_running(now);
         }
         self.last_step = now;
+    }
+
+    /// Has this node listen for longer than the others need to become candidates.
+    pub(crate) fn let_others_claim_first(&mut self, now: Instant) {
+        self.deference
+            .on_absence(now + self.timing.silence, self.timing);
     }
 
     /// The role of a node that does not answer for the VIPs.
@@ -258,6 +273,7 @@ impl Arbiter {
         let announces = match self.role {
             Standby => misses_members,
             Candidate | Ready if defers_until.is_some() => false,
+            Candidate | Ready if self.gateway.is_missing(self.timing) => false,
             Candidate => is_fresh(self.host_at),
             Ready => is_fresh(self.live_at),
             Survivor | Owner => true,
@@ -284,6 +300,7 @@ impl Arbiter {
             announced: announces.then_some(self.role),
             is_relayed,
             members_count: matches!(self.role, Ready | Owner) && !is_idle_round,
+            asks_gateway: is_idle_round || self.gateway.is_due(now, self.timing),
             topic,
         })
     }
@@ -300,6 +317,7 @@ impl Arbiter {
     pub(crate) fn on_answer(&mut self, now: Instant, round: Round, answer: SegmentAnswer) {
         self.paths.on_answer(round, answer.paths);
         self.faults.on_answer(now, round, answer, self.timing);
+        self.gateway.on_answer(round, answer, self.timing);
         if answer.vip_answered {
             self.restart_wait(now);
             if round.announced == Some(Ready) && round.sent >= self.role_since {
@@ -330,7 +348,7 @@ impl Arbiter {
             return;
         }
         match round.announced {
-            None if self.defers_until(now).is_some() => {}
+            None if self.defers_until(now).is_some() || self.gateway.is_missing(self.timing) => {}
             None => self.next_round = now,
             Some(Survivor) if now < self.survives_until => {
                 self.survives_until = self.survives_until.max(self.lease_from(sent));
@@ -374,6 +392,9 @@ impl Arbiter {
             self.survivor = (role == Survivor).then_some((other.node, now));
             self.faults
                 .on_owner_heard(now, on_segment.is_some(), self.timing);
+            if !matches!(self.role, Owner | Survivor) {
+                self.gateway.on_company(now);
+            }
         }
         if on_segment.is_some() {
             self.deference.on_return(now, self.timing);
@@ -426,8 +447,10 @@ impl Arbiter {
             {
                 return Reaction::Tell(BeaconKind::OwnerHeard(other.node));
             }
-            (Candidate, Ready) => self.restart_wait(now),
-            (Candidate, Candidate) if other.outranks(own) => self.restart_wait(now),
+            (Candidate, Ready | Candidate) if role == Ready || other.outranks(own) => {
+                self.gateway.on_company(now);
+                self.restart_wait(now);
+            }
             _ => {}
         }
         Reaction::Nothing
@@ -500,6 +523,7 @@ impl Arbiter {
     /// member may be a survivor.
     pub(crate) fn permit_only_server(&mut self, now: Instant) -> Option<Instant> {
         (self.live_at, self.announced_at) = (Some(now), now);
+        self.gateway.on_company(now);
         if self.role == Ready && now >= self.role_since + self.timing.silence {
             self.exclude_survivors_from(now);
         }
@@ -540,12 +564,15 @@ impl Arbiter {
     }
 
     pub(crate) fn fault(&self, now: Instant) -> Option<SegmentFault> {
-        self.faults.fault(now, self.timing)
+        let lacks_gateway = self.gateway.is_missing(self.timing);
+        let fault = self.faults.fault(now, self.timing);
+        fault.or_else(|| lacks_gateway.then_some(SegmentFault::NoGateway))
     }
 
     /// The end of the lease that an answered message gives. The second limit covers a port that dies
     /// between a takeover without a probe and the first beacon.
     fn lease_from(&self, sent: Instant) -> Instant {
+        let sent = self.gateway.limit(sent, self.timing);
         (sent + self.timing.lease).min(self.announced_at + self.timing.beacon_validity)
     }
 
@@ -574,7 +601,7 @@ impl Arbiter {
             && self.has_waited(now, self.quiet, self.timing.survivor_wait)
         {
             self.announced_at = last;
-            self.survives_until = last + self.timing.lease;
+            self.survives_until = self.gateway.limit(last, self.timing) + self.timing.lease;
         }
     }
 

@@ -14,12 +14,15 @@ pub enum SegmentFault {
     NoHost,
     NoBeacon,
     ForeignAnswer,
+    /// The node has lost the other servers, and the gateway does not answer it.
+    NoGateway,
 }
 
 impl fmt::Display for SegmentFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::NoHost => "neither a gateway nor another host answers it on the VIP's network. Check its network connection, or set `gateway` in its agent.toml. If `gateway` is set, the node can own the VIP only while that host answers",
+            Self::NoHost => "neither a gateway nor another host answers it on the VIP's network. Check its network connection. If that network has no router, set `gateway` in its agent.toml to a host that is always on",
+            Self::NoGateway => "neither the other servers nor the gateway answer it, so it may be the one that is cut off. Check the network connection of its host. If the other servers are off, run `ha-cli serve-alone` on it",
             Self::NoBeacon => "it does not receive the VIP owner's beacons. Check its VLAN, and the port isolation, ARP inspection and ARP suppression of the switch. With ARP suppression, two servers need a witness and on_quorum_loss = \"stop\"",
             Self::ForeignAnswer => "something that sends no beacons answers for the VIP. If the switch has ARP suppression, turn that off, or use a witness and on_quorum_loss = \"stop\". Otherwise check for an IP address conflict and ARP inspection",
         })

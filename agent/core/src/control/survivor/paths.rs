@@ -111,6 +111,7 @@ mod tests {
                 announced: (letter == 'o').then_some(SegmentRole::Owner),
                 is_relayed: false,
                 members_count: false,
+                asks_gateway: false,
                 topic: None,
             };
             let test = PathTest {

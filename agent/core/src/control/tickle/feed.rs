@@ -1,6 +1,6 @@
 //! Decides what the VIP owner sends to one standby.
 
-use super::{BATCH_MAX, ClientConnection, ConnectionList, Update, UpdateReply};
+use super::{BATCH_MAX, ClientConnection, ConnectionList, ListedConnection, Update, UpdateReply};
 use crate::base::time::Instant;
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ pub struct Feed {
     /// What the standby has once it has applied `unanswered`, `closed` and `opened`.
     target: ConnectionList,
     closed: Vec<ClientConnection>,
-    opened: Vec<ClientConnection>,
+    opened: Vec<ListedConnection>,
     unanswered: Option<Update>,
     answered_at: Instant,
     declined: bool,
@@ -103,10 +103,14 @@ impl Feed {
         }
         let (mut old, mut new) = (self.target.as_slice(), connections.as_slice());
         while let ([was, old_rest @ ..], [is, new_rest @ ..]) = (old, new) {
-            match was.cmp(is) {
-                Ordering::Equal => (old, new) = (old_rest, new_rest),
+            match was.connection.cmp(&is.connection) {
+                Ordering::Equal => {
+                    self.opened.extend((was != is).then_some(*is));
+                    old = old_rest;
+                    new = new_rest;
+                }
                 Ordering::Less => {
-                    self.closed.push(*was);
+                    self.closed.push(was.connection);
                     old = old_rest;
                 }
                 Ordering::Greater => {
@@ -115,13 +119,13 @@ impl Feed {
                 }
             }
         }
-        self.closed.extend_from_slice(old);
+        self.closed.extend(old.iter().map(|was| was.connection));
         self.opened.extend_from_slice(new);
         self.target = connections.clone();
     }
 }
 
-fn take_last(from: &mut Vec<ClientConnection>, most: usize) -> Vec<ClientConnection> {
+fn take_last<T>(from: &mut Vec<T>, most: usize) -> Vec<T> {
     match from.len().checked_sub(most) {
         Some(rest @ 1..) => from.split_off(rest),
         _ => std::mem::take(from),

@@ -25,6 +25,8 @@ pub struct Schedule {
     /// By the number of tickles already sent: the connections, with the time of their next one.
     rounds: [VecDeque<(Instant, ClientConnection)>; PAUSES.len() + 1],
     scheduled: BTreeSet<ClientConnection>,
+    /// The orphans that a silent owner may still finish.
+    held: BTreeSet<ClientConnection>,
     next_burst: Instant,
     /// The last round is repeated until then.
     route_due: Instant,
@@ -47,6 +49,23 @@ impl Schedule {
                 self.rounds[0].push_back((now, orphan));
             }
         }
+    }
+
+    /// Keeps those of `orphans` that are not scheduled, until [`Schedule::add_held`].
+    pub fn hold(&mut self, mut orphans: Vec<ClientConnection>) {
+        orphans.retain(|orphan| !self.scheduled.contains(orphan));
+        orphans.truncate(CONNECTIONS_MAX.saturating_sub(self.held.len()));
+        self.held.extend(orphans);
+    }
+
+    pub fn has_held(&self) -> bool {
+        !self.held.is_empty()
+    }
+
+    /// Call once no earlier owner is awaited.
+    pub fn add_held(&mut self, now: Instant) {
+        let held = std::mem::take(&mut self.held);
+        self.add(now, held.into_iter().collect());
     }
 
     /// When the next burst is due. `None`: nothing remains.
@@ -92,6 +111,6 @@ impl Schedule {
 
     /// The connections that have not had all their tickles.
     pub fn unfinished(&self) -> impl Iterator<Item = ClientConnection> {
-        self.scheduled.iter().copied()
+        self.scheduled.iter().chain(&self.held).copied()
     }
 }

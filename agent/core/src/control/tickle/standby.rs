@@ -2,7 +2,7 @@
 
 use super::{BATCH_MAX, CONNECTIONS_MAX, ClientConnection, Update, UpdateReply};
 use crate::base::time::Instant;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// How long connections are kept without news of them, which happens if no node gains the VIP.
@@ -23,7 +23,16 @@ struct OwnerList {
     /// Of the last update that was applied.
     sequence: u64,
     updated_at: Instant,
-    connections: BTreeSet<ClientConnection>,
+    /// Whether each is busy.
+    connections: BTreeMap<ClientConnection, bool>,
+}
+
+/// What a node has when it gains the VIP.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Orphans {
+    /// The last owner has listed these as idle.
+    pub idle: Vec<ClientConnection>,
+    pub all: Vec<ClientConnection>,
 }
 
 impl Standby {
@@ -41,16 +50,19 @@ impl Standby {
                     list: update.list,
                     sequence: 0,
                     updated_at: now,
-                    connections: BTreeSet::new(),
+                    connections: BTreeMap::new(),
                 }
             }
         };
         for connection in &update.closed {
             current.connections.remove(connection);
         }
-        let room = CONNECTIONS_MAX.saturating_sub(current.connections.len());
-        let opened = update.opened.into_iter().take(room);
-        current.connections.extend(opened);
+        for listed in update.opened {
+            let known = &mut current.connections;
+            if known.len() < CONNECTIONS_MAX || known.contains_key(&listed.connection) {
+                known.insert(listed.connection, listed.is_busy);
+            }
+        }
         (current.sequence, current.updated_at) = (update.sequence, now);
         self.current = Some(current);
         if update.orphans_done {
@@ -73,9 +85,15 @@ impl Standby {
     }
 
     /// Removes and returns everything, because this node has gained the VIP.
-    pub fn take(&mut self, now: Instant) -> Vec<ClientConnection> {
+    pub fn take(&mut self, now: Instant) -> Orphans {
+        let listed = self.current.iter().flat_map(|list| &list.connections);
+        let idle = listed.filter(|(_, is_busy)| !**is_busy);
+        let idle = idle.map(|(connection, _)| *connection).collect();
         self.orphan_current(now);
-        std::mem::take(&mut self.orphans)
+        Orphans {
+            idle,
+            all: std::mem::take(&mut self.orphans),
+        }
     }
 
     /// Forgets what has been kept for too long.
@@ -89,7 +107,7 @@ impl Standby {
 
     fn orphan_current(&mut self, now: Instant) {
         if let Some(former) = self.current.take() {
-            self.keep(now, former.connections.into_iter().collect());
+            self.keep(now, former.connections.into_keys().collect());
         }
     }
 }

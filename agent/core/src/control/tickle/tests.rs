@@ -20,7 +20,15 @@ fn connections(numbers: Range<u32>) -> Vec<ClientConnection> {
 }
 
 fn list(numbers: Range<u32>) -> ConnectionList {
-    ConnectionList::new(connections(numbers))
+    ConnectionList::new(listed(numbers, 0..0))
+}
+
+fn listed(numbers: Range<u32>, busy: Range<u32>) -> Vec<ListedConnection> {
+    let all = numbers.clone().zip(connections(numbers));
+    Vec::from_iter(all.map(|(number, connection)| ListedConnection {
+        connection,
+        is_busy: busy.contains(&number),
+    }))
 }
 
 /// Delivers updates until none is due. Returns them, and the orphans that came back.
@@ -54,8 +62,35 @@ fn only_changes_are_sent() {
     let (updates, _) = exchange(&mut feed, &mut standby, START, &list(2..5003), false);
     assert_eq!(updates.len(), 1);
     assert_eq!(updates[0].closed, connections(0..2));
-    assert_eq!(updates[0].opened, connections(5000..5003));
-    assert_eq!(standby.take(START), connections(2..5003));
+    assert_eq!(updates[0].opened, listed(5000..5003, 0..0));
+    assert_eq!(standby.take(START).all, connections(2..5003));
+}
+
+#[test]
+fn a_standby_knows_which_connections_were_idle_last() {
+    let (mut feed, mut standby) = in_step(&ConnectionList::new(listed(0..4, 0..2)));
+    standby.keep(START, connections(4..5));
+    let later = ConnectionList::new(listed(0..4, 1..4));
+    let update = feed.due(START, &later, true).unwrap();
+    assert_eq!(update.opened.len(), 3);
+    standby.apply(START, update);
+    let expected = Orphans {
+        idle: connections(0..1),
+        all: connections(0..5),
+    };
+    assert_eq!(standby.take(START), expected);
+}
+
+#[test]
+fn a_held_orphan_is_tickled_only_after_the_wait() {
+    let mut schedule = Schedule::default();
+    schedule.add(START, connections(0..1));
+    schedule.hold(connections(0..2));
+    assert_eq!(schedule.burst(START, |_| true), connections(0..1));
+    assert_eq!(schedule.unfinished().count(), 2);
+    schedule.add_held(START + BURST_INTERVAL);
+    let burst = schedule.burst(START + BURST_INTERVAL, |_| true);
+    assert_eq!(burst, connections(1..2));
 }
 
 #[test]
@@ -63,7 +98,7 @@ fn an_owner_without_connections_falls_silent() {
     let (mut feed, mut standby) = in_step(&list(0..3));
     exchange(&mut feed, &mut standby, START, &list(0..0), false);
     assert_eq!(feed.due(START + RETENTION, &list(0..0), false), None);
-    assert_eq!(standby.take(START), []);
+    assert_eq!(standby.take(START).all, []);
 }
 
 #[test]
@@ -74,7 +109,7 @@ fn a_heartbeat_refills_a_restarted_standby() {
     let mut restarted = Standby::default();
     let (updates, _) = exchange(&mut feed, &mut restarted, START + HEARTBEAT, &idle, false);
     assert!(updates[0].opened.is_empty());
-    assert_eq!(restarted.take(START), connections(0..3000));
+    assert_eq!(restarted.take(START).all, connections(0..3000));
 }
 
 #[test]
@@ -84,7 +119,7 @@ fn a_lost_reply_repeats_one_update() {
     standby.apply(START, lost.clone());
     let (updates, orphans) = exchange(&mut feed, &mut standby, START, &list(2..5), false);
     assert_eq!((&updates[0], updates.len(), orphans), (&lost, 2, vec![]));
-    assert_eq!(standby.take(START), connections(2..5));
+    assert_eq!(standby.take(START).all, connections(2..5));
 }
 
 #[test]
@@ -106,7 +141,7 @@ fn the_next_owner_keeps_orphans_until_it_has_tickled_them() {
         let (_, orphans) = exchange(&mut next, &mut standby, START, &own, true);
         assert_eq!(orphans, connections(0..2048));
         exchange(&mut next, &mut standby, START, &own, is_tickling);
-        assert_eq!(standby.take(START), connections(kept));
+        assert_eq!(standby.take(START).all, connections(kept));
     }
 }
 
@@ -116,7 +151,7 @@ fn a_late_update_of_a_former_owner_changes_nothing() {
     exchange(&mut Feed::new(2), &mut standby, START, &list(5..7), false);
     let late = former.due(START, &list(0..4), false).unwrap();
     assert_eq!(standby.apply(START, late), UpdateReply::OutOfStep);
-    assert_eq!(standby.take(START), connections(5..7));
+    assert_eq!(standby.take(START).all, connections(5..7));
 }
 
 #[test]
@@ -125,7 +160,7 @@ fn a_standby_forgets_an_owner_without_a_successor() {
         let (_, mut standby) = in_step(&list(0..3));
         standby.keep(START, connections(3..6));
         standby.expire(START + after);
-        assert_eq!(standby.take(START + after), connections(kept));
+        assert_eq!(standby.take(START + after).all, connections(kept));
     }
 }
 
@@ -136,8 +171,8 @@ fn newer_orphans_displace_older_ones_at_the_limit() {
     assert_eq!(full.as_slice().len(), CONNECTIONS_MAX);
     let mut standby = Standby::default();
     standby.keep(START, connections(0..1));
-    standby.keep(START, full.as_slice().to_vec());
-    assert!(standby.take(START) == full.as_slice());
+    standby.keep(START, connections(1..max + 1));
+    assert!(standby.take(START).all == connections(1..max + 1));
 }
 
 /// Runs a schedule to its end, and returns every tickle with its time.

@@ -1,4 +1,7 @@
 //! Sends the lists of a former VIP owner, and prolongs its connections while an owner answers.
+//!
+//! A node that has lost the VIP by accident lists its paused connections too. It becomes a former
+//! owner with the first reply from an owner.
 
 use super::{CarryOverHost, blocking};
 use crate::consensus::Consensus;
@@ -13,7 +16,7 @@ use ha_core::base::version::CURRENT;
 use ha_core::control::carry_over::{
     CarriedList, FinishEnd, Finishing, LIST_WAIT, ListReply, list_interval,
 };
-use ha_core::control::controller::Event;
+use ha_core::control::controller::{Event, SessionFate};
 use ha_core::control::emptying::{OpenSession, SessionState};
 use ha_core::control::tickle::ClientConnection;
 use ha_core::routing::view::View;
@@ -39,8 +42,10 @@ struct State {
     stage: Stage,
     /// Counts the times that this node has gained the VIPs.
     ownership: u64,
-    /// The term of the last handover, or 0.
+    /// The term of the last release, or 0.
     term: u64,
+    /// No owner has answered since an accidental loss, so this node may still regain the VIPs.
+    is_paused: bool,
     has_jobs: bool,
     is_overdue: bool,
     is_stopping: bool,
@@ -59,7 +64,8 @@ enum Stage {
 impl FormerOwner {
     /// Whether connections from before a move still pass through this node.
     pub fn is_finishing(&self) -> bool {
-        matches!(lock(&self.state).stage, Stage::Releasing | Stage::Finishing)
+        let state = lock(&self.state);
+        matches!(state.stage, Stage::Releasing | Stage::Finishing) && !state.is_paused
     }
 
     /// Whether one of those connections is delivering a job.
@@ -93,20 +99,21 @@ impl FormerOwner {
         }
     }
 
-    /// Call before the VIPs are released. Returns the argument for [`FormerOwner::on_handed_over`].
-    pub(crate) fn on_drop(&self, finishes: bool) -> u64 {
+    /// Call before the VIPs are released. Returns the argument for [`FormerOwner::on_released`].
+    pub(crate) fn on_drop(&self, sessions: SessionFate) -> u64 {
         let mut state = lock(&self.state);
-        if !finishes {
+        if sessions == SessionFate::Reset {
             state.stage = Stage::Standby;
         } else if state.stage == Stage::Owner {
             state.stage = Stage::Releasing;
+            state.is_paused = sessions == SessionFate::Pause;
             (state.has_jobs, state.is_overdue) = (true, false);
         }
         state.ownership
     }
 
-    /// The next owner waits for a list after every handover, even for an empty one.
-    pub(crate) fn on_handed_over(&self, ownership: u64, term: u64) {
+    /// The next owner waits for a list after every release, even for an empty one.
+    pub(crate) fn on_released(&self, ownership: u64, term: u64) {
         let mut state = lock(&self.state);
         if state.ownership == ownership {
             if state.stage == Stage::Releasing {
@@ -140,6 +147,10 @@ impl FormerOwner {
         send_event: Box<dyn Fn(Event) + Send + Sync>,
     ) {
         let shared = consensus.carry_over().clone();
+        // The previous run may have owned the VIPs, and its connections have ended with it.
+        shared
+            .former_owner
+            .on_released(0, consensus.raft_status().term);
         let mut task = Task {
             shared: &shared.former_owner,
             consensus,
@@ -244,9 +255,12 @@ impl<R: Runtime> Task<'_, R> {
             Some((_, finishing)) => finishing,
             None => Finishing::new(now, &facts, remainder.unwrap_or_default(), &open),
         };
+        if is_first && state.is_paused {
+            finishing.allow_for_pause();
+        }
         let connections = finishing.list(now, &open);
         let sessions = connections.values().flatten().count();
-        if is_first && sessions > 0 {
+        if is_first && !state.is_paused && sessions > 0 {
             tracing::info!(
                 sessions,
                 "finishing the connections from before the move of the virtual IP"
@@ -259,8 +273,12 @@ impl<R: Runtime> Task<'_, R> {
             self.host.misdirected_since(),
         );
         match end.or(state.is_stopping.then_some(FinishEnd::Stop)) {
-            Some(end) => self.end(state.ownership, end, sessions),
-            None => {
+            // The gate ends a pause by itself.
+            Some(FinishEnd::Done | FinishEnd::NoOwner) if state.is_paused => {
+                self.while_finishing(state.ownership, |state| state.stage = Stage::Standby);
+            }
+            Some(end) if !state.is_paused => self.end(state.ownership, end, sessions),
+            _ => {
                 // One look at a session cannot show a download.
                 self.while_finishing(state.ownership, |state| {
                     state.has_jobs = is_first || finishing.has_jobs();
@@ -339,7 +357,12 @@ impl<R: Runtime> Task<'_, R> {
         let ownership = *ownership;
         if reply.is_owner {
             let until = finishing.on_owner(from, sent);
-            self.while_finishing(ownership, |_| self.host.prolong(until));
+            self.while_finishing(ownership, |state| {
+                if std::mem::take(&mut state.is_paused) {
+                    tracing::info!("finishing the paused connections through the new VIP owner");
+                }
+                self.host.prolong(until);
+            });
             // After a freeze, this machine itself still seems dead to the owner.
             let facts = self.consensus.facts();
             let is_here = |place| facts.hosts(self.consensus.me(), &place);

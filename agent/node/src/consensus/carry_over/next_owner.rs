@@ -9,7 +9,7 @@ use ha_core::base::sync::lock;
 use ha_core::base::time::{Instant, Timestamp};
 use ha_core::base::version::CURRENT;
 use ha_core::control::carry_over::{
-    CARRIED_MAX, CarriedList, LIST_WAIT, LIST_WAIT_AFTER_START, Ledger, ListReply,
+    AwaitedLists, CARRIED_MAX, CarriedList, LIST_WAIT_AFTER_START, Ledger, ListReply,
     PassedConnections, SessionOrder, check_cluster, list_interval,
 };
 use ha_core::control::emptying::{OpenSession, Path, SessionState};
@@ -42,19 +42,12 @@ pub struct NextOwner {
     /// This run has held the VIPs, or has received a `Release`.
     has_seen_move: AtomicBool,
     /// The lease thread takes this lock and the next, so nobody keeps them long.
-    awaited: Mutex<Option<AwaitedList>>,
+    awaited: Mutex<AwaitedLists>,
     installed: Mutex<Installed>,
     changed: Notify,
     /// The connections that have left the lists.
     departed: Mutex<Vec<ClientConnection>>,
     has_departed: Notify,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-struct AwaitedList {
-    node: NodeId,
-    term: u64,
-    until: Instant,
 }
 
 #[derive(Default)]
@@ -102,10 +95,10 @@ impl NextOwner {
         lock(&self.installed).sessions_by_node.clone()
     }
 
-    /// Whether the counts still lack the sessions of a node that has just handed over. That lasts
-    /// for about [`LIST_WAIT`] at most.
+    /// Whether the counts still lack the sessions of a node that has just handed over, or that
+    /// has lost the VIPs in silence. See [`AwaitedLists`].
     pub fn awaits_list(&self) -> bool {
-        lock(&self.awaited).is_some()
+        lock(&self.awaited).until().is_some()
     }
 
     /// Has the former owner reset a session, within a second.
@@ -128,30 +121,41 @@ impl NextOwner {
         self.host.get().is_some()
     }
 
+    /// See [`AwaitedLists::on_owner_heard`].
+    pub(crate) fn on_owner_heard(&self, now: Instant, node: NodeId) {
+        if self.has_host() {
+            lock(&self.awaited).on_owner_heard(now, node);
+        }
+    }
+
     /// Call before a `Release` is answered, and so before this node can gain the VIPs.
     pub(crate) fn on_release(&self, now: Instant, node: NodeId, term: u64) {
         let Some(host) = self.host.get() else { return };
         // A release names the list to wait for, so `on_hold` need not guess.
         self.has_seen_move.store(true, Relaxed);
-        let until = now + LIST_WAIT;
         let mut awaited = lock(&self.awaited);
-        *awaited = Some(AwaitedList { node, term, until });
-        host.withhold_resets(Some(until));
+        awaited.on_release(now, node, term);
+        host.withhold_resets(awaited.until());
         self.changed.notify_one();
     }
 
-    /// Call before each hold of the VIPs. Only the first call acts: an only voter that restarts has
-    /// lost the lists, and can regain the VIPs before they arrive again.
+    /// Call before each hold of the VIPs.
     pub(crate) fn on_hold<R: Runtime>(&self, now: Instant, consensus: &Consensus<R>) {
         let Some(host) = self.host.get() else { return };
-        if self.has_seen_move.swap(true, Relaxed) {
-            return;
-        }
-        let facts = consensus.facts();
-        let is_other_server = |node: &NodeId| *node != consensus.me() && facts.is_server(*node);
-        let may_have_former_owner =
-            check_cluster(&facts).is_ok() && facts.members.keys().any(is_other_server);
-        if may_have_former_owner && consensus.history().is_sole_voter() {
+        let is_first = !self.has_seen_move.swap(true, Relaxed);
+        // An only voter that restarts has lost the lists, and can regain the VIPs before they return.
+        let may_lack_lists = is_first
+            && consensus.history().is_sole_voter()
+            && consensus
+                .facts()
+                .members
+                .keys()
+                .any(|node| may_finish(consensus, *node));
+        let mut awaited = lock(&self.awaited);
+        if awaited.on_hold(now, |node| may_finish(consensus, node)) {
+            host.withhold_resets(awaited.until());
+            self.changed.notify_one();
+        } else if may_lack_lists {
             host.withhold_resets(Some(now + LIST_WAIT_AFTER_START));
         }
     }
@@ -221,11 +225,10 @@ impl NextOwner {
 
     fn install(&self, host: &dyn CarryOverHost, now: Instant, view: &View) {
         let own = host.connections();
-        let awaited = *lock(&self.awaited);
+        let awaited = lock(&self.awaited).clone();
         let ledger = lock(&self.ledger);
         let passed = Arc::new(ledger.passed(&own));
-        let completed =
-            awaited.filter(|list| now >= list.until || ledger.has_list(list.node, list.term));
+        let completed = awaited.completed(now, &ledger);
         drop(ledger);
         for connection in host.pass_on(&passed, &view.routes) {
             lock(&self.ledger).order(connection, SessionOrder::Leave);
@@ -234,11 +237,11 @@ impl NextOwner {
         let is_dead = |id: &ServerId| view.routes.server(*id).is_some_and(|(_, s)| s.dead);
         *lock(&self.dead) = servers.filter(is_dead).collect();
         self.publish(passed);
-        // Another `Release` may have arrived meanwhile.
         let mut awaited = lock(&self.awaited);
-        if completed.is_some() && *awaited == completed {
-            *awaited = None;
-            host.withhold_resets(None);
+        let until = awaited.until();
+        awaited.end(&completed);
+        if awaited.until() != until {
+            host.withhold_resets(awaited.until());
         }
     }
 
@@ -275,4 +278,10 @@ impl NextOwner {
             }
         }
     }
+}
+
+/// Whether `node` is another server that could finish connections through this one.
+fn may_finish<R: Runtime>(consensus: &Consensus<R>, node: NodeId) -> bool {
+    let facts = consensus.facts();
+    node != consensus.me() && facts.is_server(node) && check_cluster(&facts).is_ok()
 }

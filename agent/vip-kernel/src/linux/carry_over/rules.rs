@@ -1,11 +1,14 @@
 //! The sets and chains that the fence tables have for a carry-over.
 //!
 //! They are always installed, because running `nft` takes longer than a move. Between moves, an
-//! owner's packet costs one more lookup in an empty set.
+//! owner's packet costs a lookup in an empty set, or two comparisons.
 
 use std::fmt::Write as _;
 
+use ha_core::control::tickle::CONNECTIONS_MAX;
+use ha_core::routing::jobs::SILENCE_MAX;
 use ha_vip::handover::PASSED_TTL;
+use ha_vip::tickle::WINDOW;
 
 use crate::linux::nftables::family::{FAMILIES, Family};
 use crate::linux::nftables::ruleset::{Chain, FENCE};
@@ -21,6 +24,11 @@ pub(crate) const OWN_CLIENT_MARK: u32 = FINISHING_MARK | 1;
 pub(crate) const PASS_ON: &str = "iif @passing jump carry_pass";
 /// A reset without ACK answers a segment that has no connection.
 pub(crate) const WITHHOLD: &str = "tcp flags & (rst | ack) == rst jump carry_reset";
+
+/// The output rule that notes the tickles, whose connections get their reset regardless.
+pub(crate) fn note_tickles() -> String {
+    format!("tcp window {WINDOW} jump carry_tickle")
+}
 
 /// The verdict for a packet to (`daddr`) or from (`saddr`) a VIP without a lease.
 pub(crate) fn without_lease(side: &str) -> String {
@@ -47,6 +55,14 @@ pub(crate) fn sets() -> String {
             ("set netdev", "finishing", expiring.clone()),
             ("set inet", "finishing", expiring.clone()),
             ("set inet", "withheld", expiring),
+            (
+                "set inet",
+                "tickled",
+                format!(
+                    "{connection}; size {CONNECTIONS_MAX}; flags dynamic,timeout; timeout {}s",
+                    SILENCE_MAX.as_secs()
+                ),
+            ),
             // `nft -j` cannot list a rule that deletes from a map, so a set has the map's keys.
             (
                 "set netdev",
@@ -71,12 +87,32 @@ pub(crate) fn sets() -> String {
 pub(crate) fn chains(text: &mut String) {
     finishing(text);
     passing(text);
+    withholding(text);
+}
+
+/// The key of an outgoing segment's connection.
+fn outgoing(family: &Family) -> String {
+    let ip = family.ip;
+    format!("{ip} saddr . tcp sport . {ip} daddr . tcp dport")
+}
+
+fn withholding(text: &mut String) {
+    let mut rules = Chain::regular(text, "inet", FENCE, "carry_tickle");
+    for family in &FAMILIES {
+        let version = version(family);
+        rules.add(&format!(
+            "{} saddr @withheld{version} update @tickled{version} {{ {} }}",
+            family.ip,
+            outgoing(family)
+        ));
+    }
     let mut rules = Chain::regular(text, "inet", FENCE, "carry_reset");
     for family in &FAMILIES {
+        let version = version(family);
         rules.add(&format!(
-            "{} saddr @withheld{} drop",
+            "{} saddr @withheld{version} {} != @tickled{version} drop",
             family.ip,
-            version(family)
+            outgoing(family)
         ));
     }
 }
@@ -135,8 +171,8 @@ fn passing(text: &mut String) {
             key(ip)
         ));
         rules.add(&format!(
-            "iif != lo {ip} saddr @{lease} {ip} saddr . tcp sport . {ip} daddr . tcp dport @passed{version} \
-             meta mark set {OWN_CLIENT_MARK:#x}"
+            "iif != lo {ip} saddr @{lease} {} @passed{version} meta mark set {OWN_CLIENT_MARK:#x}",
+            outgoing(family)
         ));
     }
     let base = "type filter hook ingress device \"lo\" priority -500";

@@ -209,7 +209,10 @@ fn drop_packets(rules: &mut Chain<'_>, side: &str, hook: &str, features: Feature
         verdict = carry_over::without_lease(side);
         match hook {
             "ingress" => rules.add(carry_over::PASS_ON),
-            "output" => rules.add(carry_over::WITHHOLD),
+            "output" => {
+                rules.add(carry_over::WITHHOLD);
+                rules.add(&carry_over::note_tickles());
+            }
             _ => {}
         }
     }

@@ -12,8 +12,15 @@ use std::collections::BTreeMap;
 
 impl CarryOverLink for VipManager {
     fn remainder(&self) -> Option<Remainder> {
-        let is_finishing = lock(&self.state).is_finishing;
-        is_finishing.then(|| carry_over::remainder(self.kernel.shared()))
+        let state = lock(&self.state);
+        if !state.is_finishing {
+            return None;
+        }
+        self.kernel.expect_finishing();
+        drop(state);
+        // After a pause, no handover has added the routes. A failure is reported and tried again.
+        carry_over::maintain_delivery(self.kernel.shared());
+        Some(carry_over::remainder(self.kernel.shared()))
     }
 
     fn prolong(&self, until: Instant) {

@@ -126,6 +126,7 @@ fn only_a_reply_that_the_owner_did_not_send_shows_a_cache() {
             members: vec![[10, 0, 0, 2].into()],
             leader: vec![[10, 0, 0, 2].into()],
             servers: Vec::new(),
+            asks_gateway: false,
             members_count: false,
             topic: QueryTopic::Paths,
             within,

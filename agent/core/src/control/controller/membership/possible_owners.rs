@@ -40,7 +40,10 @@ impl NodeReport {
     pub const fn vip_check(&self) -> Option<VipCheckState> {
         match self.obstacle {
             ObstacleKind::Check(state) => Some(state),
-            ObstacleKind::Other | ObstacleKind::Disk | ObstacleKind::NeverOwnsVip => None,
+            ObstacleKind::Other
+            | ObstacleKind::Disk
+            | ObstacleKind::Gateway
+            | ObstacleKind::NeverOwnsVip => None,
         }
     }
 }

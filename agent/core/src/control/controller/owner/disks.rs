@@ -7,12 +7,9 @@ use super::candidate::{Candidate, Urgency};
 use super::{successor, takeover};
 use crate::base::id::NodeId;
 use crate::base::time::Instant;
-use crate::control::carry_over;
-use crate::control::controller::NodeReport;
 use crate::control::controller::context::Context;
 use crate::control::vip_check::VipCheckState;
 use crate::model::Role;
-use crate::state::Facts;
 use std::time::Duration;
 
 /// An agent without a log cannot follow an election, so it exits this long after it has lost quorum.
@@ -40,12 +37,6 @@ fn awaits_disk_reports(cx: &Context<'_>, now: Instant) -> bool {
         && cx
             .disk_failed_at
             .is_some_and(|at| now < at + REPORTED_WITHIN)
-}
-
-/// Whether a survivor with this report finishes its connections when it yields to a leader. One
-/// that can write yields only if its network has kept it from being elected.
-pub fn finishes_after_yield(facts: &Facts, survivor: &NodeReport) -> bool {
-    survivor.cannot_write && survivor.can_carry_over && carry_over::check_cluster(facts).is_ok()
 }
 
 /// The voter that replaces a target whose disk has failed during the transfer. Even a witness will

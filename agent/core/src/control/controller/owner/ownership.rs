@@ -3,6 +3,7 @@
 use super::pause::SessionPause;
 use crate::base::id::Epoch;
 use crate::base::time::Instant;
+use crate::control::carry_over;
 use crate::control::controller::inputs::Inputs;
 use crate::control::controller::{Action, DropReason};
 
@@ -122,8 +123,14 @@ impl Ownership {
         self.pause.is_paused()
     }
 
-    pub fn on_step(&mut self, now: Instant) {
-        self.pause.on_step(now);
+    pub fn on_step(&mut self, inputs: &Inputs, now: Instant) {
+        let can_finish = carry_over::can_finish(&inputs.facts, &inputs.own);
+        self.pause.on_step(now, can_finish);
+    }
+
+    /// Has the paused sessions reset once another node owns the VIP.
+    pub const fn strand_sessions(&mut self) {
+        self.pause.strand();
     }
 
     pub fn on_other_owner(&mut self, actions: &mut Vec<Action>) {

@@ -1,7 +1,8 @@
 //! Decides whether the sessions outlast a loss of the VIP.
 //!
 //! A node that loses its lease often regains it, as after a snapshot. Its sessions therefore pause
-//! until it learns of another owner. The [gate](crate::routing::gate) limits the length of the pause.
+//! until it learns of another owner, through which it then finishes them if it can. The
+//! [gate](crate::routing::gate) limits the length of the pause.
 
 use crate::base::time::Instant;
 use crate::control::controller::{DropReason, SessionFate};
@@ -24,6 +25,10 @@ pub struct SessionPause {
     sessions: Sessions,
     /// Another node has been seen to own the VIP since this node's last renewal.
     has_successor: bool,
+    /// This node and the configuration allow finishing.
+    can_finish: bool,
+    /// Nothing answered this node on the segment when it handed over, so no packet would be passed.
+    is_stranded: bool,
 }
 
 impl SessionPause {
@@ -31,6 +36,8 @@ impl SessionPause {
         SessionPause {
             sessions: Sessions::None,
             has_successor: false,
+            can_finish: false,
+            is_stranded: false,
         }
     }
 
@@ -38,7 +45,8 @@ impl SessionPause {
         self.sessions == Sessions::Paused
     }
 
-    pub fn on_step(&mut self, now: Instant) {
+    pub fn on_step(&mut self, now: Instant, can_finish: bool) {
+        self.can_finish = can_finish;
         if matches!(self.sessions, Sessions::Running { until } if until <= now) {
             self.sessions = Sessions::Lapsed;
         }
@@ -47,6 +55,15 @@ impl SessionPause {
     pub const fn on_hold(&mut self, until: Instant) {
         self.sessions = Sessions::Running { until };
         self.has_successor = false;
+        self.is_stranded = false;
+    }
+
+    pub const fn strand(&mut self) {
+        self.is_stranded = true;
+    }
+
+    const fn may_finish(&self) -> bool {
+        self.can_finish && !self.is_stranded
     }
 
     /// Lets running sessions continue after the next drop.
@@ -71,6 +88,10 @@ impl SessionPause {
         if may_resume && !self.has_successor {
             self.sessions = Sessions::Paused;
             SessionFate::Pause
+        } else if may_resume && self.may_finish() {
+            // Unlike after a handover, they may send only once an owner has answered their list.
+            self.sessions = Sessions::Finishing;
+            SessionFate::Pause
         } else {
             self.sessions = Sessions::None;
             SessionFate::Reset
@@ -80,10 +101,14 @@ impl SessionPause {
     /// Returns whether paused sessions must be reset.
     pub fn on_other_owner(&mut self) -> bool {
         self.has_successor = true;
-        let was_paused = self.sessions == Sessions::Paused;
-        if was_paused {
-            self.sessions = Sessions::None;
+        if self.sessions != Sessions::Paused {
+            return false;
         }
-        was_paused
+        self.sessions = if self.may_finish() {
+            Sessions::Finishing
+        } else {
+            Sessions::None
+        };
+        self.sessions == Sessions::None
     }
 }

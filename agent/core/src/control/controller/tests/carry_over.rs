@@ -152,3 +152,19 @@ fn a_plain_drain_ignores_the_connections_that_pass_through_the_node() {
     let actions = rounds(&mut node, 40, |_| true);
     assert_eq!(drain_end(&actions), Some(DrainEnd::Empty));
 }
+
+#[test]
+fn a_thawed_owner_keeps_its_sessions_for_its_successor_if_it_can_finish_them() {
+    for (mut node, keeps) in [
+        (owner(), true),
+        (owner_with(OnMove::Reset, true, true), false),
+        (owner_with(OnMove::Finish, false, true), false),
+    ] {
+        node.now += 5000;
+        let mut actions = node.applied(vip_owner(2, 6, "elected"));
+        actions.extend(node.applied(vip_owner(3, 7, "elected")));
+        // `Finish` would let them send before an owner has answered.
+        assert_eq!(fate(&actions) == Some(SessionFate::Pause), keeps);
+        assert!(!actions.contains(&Action::ResetSessions));
+    }
+}

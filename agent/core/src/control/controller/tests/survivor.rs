@@ -66,6 +66,7 @@ fn run(node: &mut Node, ms: u64, mut survivor: Option<Arc<NodeReport>>) -> Vec<A
                         is_live: !node.c.ownership.is_unplugged(),
                         vip_answered: survivor.is_some(),
                         has_member_mac: true,
+                        gateway_answered: false,
                         paths: None,
                     };
                     actions.extend(node.feed(Event::SegmentAnswered { round, answer }));
@@ -318,6 +319,7 @@ fn claims_despite_replies(
         is_live: true,
         vip_answered: true,
         has_member_mac,
+        gateway_answered: false,
         paths: None,
     };
     (0..200).any(|_| {

@@ -17,6 +17,7 @@ impl Driven {
             at_ms(0),
             SegmentTiming::of(Duration::from_millis(ROUND)),
             false,
+            false,
         );
         let mut driven = Driven { arbiter, now: 0 };
         driven.arbiter.set_role(at_ms(0), Candidate, 1);
@@ -83,9 +84,51 @@ fn each_wait_outlasts_the_lease_of_every_member() {
     }
 }
 
+#[test]
+fn paused_sessions_outlast_a_freeze_and_the_wait_after_it() {
+    use crate::routing::{gate::PAUSE_MAX, jobs::SILENCE_MAX};
+    for timeout in (150..=10_000).step_by(50) {
+        let timing = timing(timeout);
+        let lease = Duration::from_millis(timeout * 4 / 5);
+        let wait = timing.silence * 2 + timing.survivor_wait;
+        assert!(lease + PAUSE_MAX > SILENCE_MAX + wait, "{timeout} ms");
+    }
+}
+
+/// When a standby that last heard the owner at 10 s claims, if the gateway answers in that period.
+fn claim_with_gateway(is_known: bool, answers: std::ops::Range<u64>) -> Option<u64> {
+    let mut arbiter = standby();
+    arbiter.gateway.is_known = is_known;
+    arbiter.set_role(at_ms(11_000), Candidate, 1);
+    (11_000..400_000).step_by(500).find(|ms| {
+        let now = at_ms(*ms);
+        let round = arbiter.begin_round(now, true).unwrap();
+        let answer = SegmentAnswer {
+            is_live: true,
+            gateway_answered: answers.contains(ms),
+            ..SegmentAnswer::default()
+        };
+        arbiter.on_answer(now, round, answer);
+        let lacks_gateway = arbiter.fault(now) == Some(SegmentFault::NoGateway);
+        assert!(*ms < 20_000 || answers.start < *ms + 1 && answers.end > 12_000 || lacks_gateway);
+        arbiter.permit_survivor(now).is_some()
+    })
+}
+
+#[test]
+fn a_candidate_needs_one_answer_of_a_known_gateway_clearly_after_its_loss() {
+    assert_eq!(claim_with_gateway(false, 0..0), Some(16_500));
+    assert_eq!(claim_with_gateway(true, 12_000..12_001), Some(16_500));
+    assert_eq!(claim_with_gateway(true, 0..12_000), None);
+    assert_eq!(claim_with_gateway(true, 30_000..30_001), Some(35_500));
+}
+
 /// A node with the `wan` timing that has heard the owner at 10 s.
 fn standby() -> Arbiter {
-    let (mut arbiter, at) = (Arbiter::new(at_ms(0), timing(2000), false), at_ms(10_000));
+    let (mut arbiter, at) = (
+        Arbiter::new(at_ms(0), timing(2000), false, false),
+        at_ms(10_000),
+    );
     arbiter.on_beacon(at, &beacon(2, Standby), &beacon(1, Owner), Some(at));
     arbiter
 }
@@ -167,7 +210,7 @@ fn a_candidate_that_is_elected_during_its_first_round_takes_the_shorter_wait() {
         ("a restarted wait", 2000, true, 11_200, Ready),
         ("an unanswered round", 2000, false, 11_500, Ready),
     ] {
-        let mut arbiter = Arbiter::new(at_ms(0), timing(failover_timeout), false);
+        let mut arbiter = Arbiter::new(at_ms(0), timing(failover_timeout), false, false);
         let began = at_ms(11_000);
         arbiter.preserve_waits(began, true);
         arbiter.set_role(began, Candidate, 1);
@@ -206,6 +249,7 @@ fn a_candidate_that_cannot_claim_asks_for_no_silence() {
                     is_live: true,
                     vip_answered,
                     has_member_mac: true,
+                    gateway_answered: false,
                     paths,
                 },
             );
@@ -223,6 +267,7 @@ fn stale_replies_need_a_confirmed_leader_and_denials_throughout_its_wait() {
         is_live: true,
         vip_answered: true,
         has_member_mac: true,
+        gateway_answered: false,
         paths: None,
     };
     for (is_confirmed, denies_until, claims) in [

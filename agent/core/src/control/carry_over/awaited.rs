@@ -1,0 +1,81 @@
+//! The earlier owners whose list of connections a VIP owner still lacks.
+//!
+//! An owner that has fallen silent may only be frozen. It lists its connections when it thaws, like a
+//! former owner after a planned move. Until then, no reset may answer a segment that could be its.
+
+use super::{LIST_WAIT, Ledger};
+use crate::base::id::NodeId;
+use crate::base::time::Instant;
+use crate::routing::jobs::SILENCE_MAX;
+use std::collections::BTreeMap;
+
+#[derive(Clone, Debug, Default)]
+pub struct AwaitedLists(BTreeMap<NodeId, Awaited>);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Awaited {
+    /// A list from an earlier term, or one that arrived before `heard_at`, describes an earlier loss.
+    term: u64,
+    heard_at: Instant,
+    until: Instant,
+    /// False while the node may still own the VIPs.
+    is_due: bool,
+}
+
+impl AwaitedLists {
+    /// Another node has sent a lease, or the beacon of an owner or a survivor.
+    pub fn on_owner_heard(&mut self, now: Instant, node: NodeId) {
+        let awaited = Awaited {
+            term: 0,
+            heard_at: now,
+            until: now + SILENCE_MAX,
+            is_due: false,
+        };
+        self.0.insert(node, awaited);
+    }
+
+    /// The node has handed over in `term`. Its list may have overtaken this news.
+    pub fn on_release(&mut self, now: Instant, node: NodeId, term: u64) {
+        let awaited = Awaited {
+            term,
+            heard_at: Instant::ZERO,
+            until: now + LIST_WAIT,
+            is_due: true,
+        };
+        self.0.insert(node, awaited);
+    }
+
+    /// This node holds the VIPs. Returns whether it now awaits another list.
+    pub fn on_hold(&mut self, now: Instant, may_finish: impl Fn(NodeId) -> bool) -> bool {
+        let mut is_new = false;
+        self.0.retain(|node, awaited| {
+            if !awaited.is_due && now < awaited.until && may_finish(*node) {
+                awaited.is_due = true;
+                is_new = true;
+            }
+            awaited.is_due
+        });
+        is_new
+    }
+
+    /// Until when unknown segments get no reset. `None`: no list is missing.
+    pub fn until(&self) -> Option<Instant> {
+        let due = self.0.values().filter(|awaited| awaited.is_due);
+        due.map(|awaited| awaited.until).max()
+    }
+
+    /// Keeps only the waits that are over.
+    #[must_use]
+    pub fn completed(mut self, now: Instant, ledger: &Ledger) -> AwaitedLists {
+        self.0.retain(|node, awaited| {
+            now >= awaited.until || ledger.has_list(*node, awaited.term, awaited.heard_at)
+        });
+        self
+    }
+
+    /// Ends the `completed` waits, except those that have begun again meanwhile.
+    pub fn end(&mut self, completed: &AwaitedLists) {
+        self.0
+            .retain(|node, awaited| completed.0.get(node) != Some(awaited));
+    }
+}
