@@ -21,6 +21,7 @@ use ha_core::control::failover_report::{
 use ha_core::control::survivor::SegmentTiming;
 use ha_core::model::check::{CheckKind, CheckStatus, Probe};
 use ha_core::model::{PortRange, Protocol};
+use ha_core::routing::jobs::SILENCE_MAX;
 use ha_core::state::Facts;
 use ha_core::state::command::Command;
 use ha_core::state::failover_report::{
@@ -135,6 +136,9 @@ impl Failovers {
         let (cx, now) = (&self.cx, self.cx.env.clock.now());
         let has_quorum = cx.driver.ask(move |c| c.has_lost_quorum(now)).await == Some(false);
         let (facts, sessions) = (cx.consensus.facts(), self.counters.open_sessions());
+        if let Some((_, at)) = cx.consensus.carry_over().next_owner.last_thaw() {
+            lock(&self.takeovers).on_owner_thawed(at);
+        }
         let due = lock(&self.takeovers).step(now, &facts, has_quorum, sessions);
         if let Some(takeover) = due {
             cx.consensus.report_takeover(takeover);
@@ -256,7 +260,11 @@ impl Failovers {
         // A later owner may complete the report, and cannot know that the sessions resumed.
         let has_resumed = before.is_some_and(|course| course.sessions == Some(0))
             || (to == Some(self.cx.member.id) && self.cx.data_plane.has_kept_sessions_since(held));
-        if from == to && has_resumed {
+        let last_thaw = self.cx.consensus.carry_over().next_owner.last_thaw();
+        let has_thawed = last_thaw.is_some_and(|(node, at)| {
+            from == Some(node) && (held..held + SILENCE_MAX).contains(&at)
+        });
+        if (from == to && has_resumed) || has_thawed {
             timeline.sessions = timeline.sessions.map(|_| 0);
         }
         Some(FailoverTimeline {

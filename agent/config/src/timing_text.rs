@@ -19,8 +19,8 @@ struct Keys {
     failover_timeout: Option<ConfigDuration>,
 }
 
-/// Returns a text from which `init` would derive `settings`. Only the values that differ are
-/// written. A file that needs no change, or is invalid, is returned as it is.
+/// Returns a text from which `init` would derive `settings`. It always names the timing, and
+/// the timeout only if that differs. A file that needs no change, or is invalid, is returned as it is.
 pub fn with_timing(text: &str, settings: TimingSettings) -> String {
     changed(with_current_keys(text), settings).unwrap_or_else(|| text.to_owned())
 }
@@ -31,11 +31,7 @@ fn changed(mut text: String, settings: TimingSettings) -> Option<String> {
         .failover_timeout
         .map_or(settings.timing.failover_timeout(), |t| t.0);
     let has_other_timeout = timeout != settings.failover_timeout;
-    let states_timeout = has_other_timeout || cluster.failover_timeout.is_some();
-    let stated_timeout = states_timeout.then_some(settings.failover_timeout);
-    let implied = TimingSettings::of_new_cluster(None, stated_timeout).timing;
-    let timing = cluster.timing.as_deref().unwrap_or(implied.word());
-    let has_other_timing = timing != settings.timing.word();
+    let has_other_timing = cluster.timing.as_deref() != Some(settings.timing.word());
     if has_other_timeout {
         let timeout = format_duration(settings.failover_timeout);
         text = with_cluster_key(&text, "failover_timeout", &timeout)?;
@@ -102,7 +98,8 @@ mod tests {
             "cluster.name = 'x'\n",
         ] {
             let before = format!("{head}{REST}");
-            assert_eq!(with_timing(&before, Timing::Lan.into()), before);
+            let lan = parse_cluster("f", &with_timing(&before, Timing::Lan.into())).unwrap();
+            assert_eq!(lan.initial_timing(), Timing::Lan.into(), "{before}");
             let after = with_timing(&before, wanted);
             let [old, new] = [&before, &after].map(|text| parse_cluster("f", text).unwrap());
             assert_eq!(

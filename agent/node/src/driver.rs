@@ -203,7 +203,7 @@ impl<R: Runtime> Driver<R> {
         self.recorder.on_event(now, &event);
         if let Some(node) = event.possible_owner() {
             let next_owner = &self.consensus.carry_over().next_owner;
-            next_owner.on_owner_heard(now, node);
+            next_owner.on_owner_heard(now, node, &self.consensus);
         }
         let history = self.consensus.history();
         self.controller.permit_claim(history.may_claim());

@@ -75,11 +75,13 @@ impl WatchedGate {
         }
     }
 
-    /// Whether a client's reset may only show that the VIP owner has reset the connection during this
-    /// node's silence. A keepalive probe reveals that in time.
-    pub(crate) fn has_just_thawed(&self, now: Instant) -> bool {
+    /// Whether the VIP owner may have reset a connection during this node's silence, given when its
+    /// client last sent data. A keepalive probe reveals such a reset in time.
+    pub(crate) fn may_have_lost_client(&self, now: Instant, sent_at: Instant) -> bool {
+        /// The proxy has read by then what had arrived before the freeze.
+        const READ_WITHIN: Duration = Duration::from_millis(250);
         let thawed_at = Instant(self.thawed_at.load(Ordering::SeqCst));
-        self.is_finishing() && now < thawed_at + CLIENT_KEEPALIVE * 2
+        now < thawed_at + CLIENT_KEEPALIVE * 2 && sent_at < thawed_at + READ_WITHIN
     }
 
     /// Whether the sessions from before `at` have at most paused.

@@ -241,7 +241,8 @@ impl Search {
         }
         let awaits_gateway = segment.query.asks_gateway && segment.gateways().next().is_some();
         self.ask_first(io, segment)?;
-        if awaits_gateway {
+        // The test of the paths needs the whole budget, and the search returns to the gateway anyway.
+        if awaits_gateway && *topic != QueryTopic::Paths {
             self.ask_gateway(io, segment)?;
         }
         self.silent += 1;

@@ -2,7 +2,8 @@
 //!
 //! On the wire they look like a leak in the fence of a failed owner. They are therefore excused only
 //! from a planned handover in the node's log until the node next acquires the VIP, and only briefly
-//! unless it logs that it has sessions to finish.
+//! unless it logs that it has sessions to finish. After an accidental loss, they are excused only from
+//! the line which says that an owner has answered.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -68,16 +69,22 @@ fn periods(name: &str, log: &str) -> Periods {
     let handover = format!("{name} hands over to ");
     let mut periods = Periods::new();
     let mut open: Option<Range<Duration>> = None;
+    let mut survived_until = None;
     for (at, message) in log.lines().filter_map(entry) {
         if message.starts_with("acquired the virtual IP") {
             periods.extend(open.take().map(|period| period.start..period.end.min(at)));
         } else if message.contains(&handover) && PLANNED.iter().any(|why| message.contains(why)) {
             let period = open.get_or_insert(at..at);
             period.end = period.end.max(at + CLOSING);
-        } else if message.starts_with("finishing the connections")
-            && let Some(period) = &mut open
-        {
-            period.end = Duration::MAX;
+        } else if message.starts_with("stopped serving without quorum") {
+            survived_until = Some(at);
+        } else if message.starts_with("finishing the paused connections") {
+            periods.extend(open.replace(at..Duration::MAX));
+        } else if message.starts_with("finishing the connections") {
+            // A survivor yields to a leader without a handover.
+            let yielded_at = survived_until.filter(|until| at < *until + CLOSING);
+            let start = open.as_ref().map(|period| period.start).or(yielded_at);
+            open = start.map(|start| start..Duration::MAX);
         }
     }
     periods.extend(open);

@@ -9,7 +9,7 @@
 //! other frames from the VIP still are.
 //!
 //! After a planned move, the former owner's TCP segments without SYN begin no reign, unless another
-//! machine has accepted their connection. After a failover they do.
+//! machine has accepted their connection. After a failover they do, until it has heard an owner.
 
 mod capture;
 mod former_owners;

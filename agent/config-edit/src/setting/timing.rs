@@ -40,7 +40,7 @@ pub(super) fn form(draft: &Draft) -> EditForm {
             .required(true),
         Field::new("failover_timeout", "Failover timeout (optional)", Input::Text)
             .value(raised.unwrap_or_default())
-            .help("A node can pause for about half of this time. If backups freeze your machines, enter 10s, the maximum: jobs then survive a freeze of about 5 s. In return, a power loss of the VIP owner stops all services for about 10 s, or about 20 s if a node must take over without quorum. A new timeout needs no restart.")
+            .help("The VIP owner can pause for about half of this time without a failover. Its power loss stops all services for about this long. The maximum is 10s. A new timeout needs no restart.")
             .keys(&["cluster.failover_timeout", "cluster.planned_failover_timeout"]),
     ];
     let mut form = EditForm::new("Change the timing".to_owned(), fields);

@@ -23,7 +23,9 @@ const CERTIFICATE_LIFETIME_MAX: Duration = Duration::from_secs(RETENTION_MAX_DAY
 pub struct RawClusterTable {
     /// Display name. Default: `"cluster"`.
     pub name: Option<Spanned<String>>,
-    /// Set of timers: `"lan"`, `"fast"` or `"wan"`. A rolling restart completes a change.
+    /// Set of timers: `"lan"`, `"fast"` or `"wan"`. A rolling restart completes a change. Without
+    /// the key, a running cluster keeps its timing, and a new one gets `"lan"` if its
+    /// `failover_timeout` is below 2 s.
     /// Default: `"wan"`.
     pub timing: Option<Spanned<String>>,
     /// How long the voters wait for a silent VIP owner, from the value of `timing` up to 10s. A

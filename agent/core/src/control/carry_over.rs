@@ -27,7 +27,6 @@ pub use misdirection::MisdirectedClients;
 
 use crate::base::id::ServerId;
 use crate::base::time::{Timestamp, outlasting};
-use crate::control::controller::NodeReport;
 use crate::control::tickle::ClientConnection;
 use crate::model::{ClusterConfig, LocalPorts, OnMove};
 use crate::state::Facts;
@@ -86,11 +85,6 @@ pub fn check_cluster(facts: &Facts) -> Result<(), ResetCause> {
     } else {
         Ok(())
     }
-}
-
-/// Whether a node with this report can finish its connections through another owner.
-pub fn can_finish(facts: &Facts, report: &NodeReport) -> bool {
-    report.can_carry_over && check_cluster(facts).is_ok()
 }
 
 /// Whether a patch may move the VIPs before its drain. The move ends the connections to local ports,

@@ -24,7 +24,6 @@ pub use feed::Feed;
 pub use schedule::Schedule;
 pub use standby::{Orphans, Standby};
 
-use super::carry_over::{CARRIED_MAX, list_interval};
 use crate::model::{ClusterConfig, Protocol};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -103,11 +102,10 @@ impl ConnectionList {
 
     /// The time until the next reading of the sessions. A long list is read less often.
     pub fn lasts_for(&self) -> Duration {
-        const LONGEST: Duration = Duration::from_secs(1);
         match self.0.len() {
-            1..=CARRIED_MAX => list_interval(self.0.len()),
-            // A new connection is safe without a list.
-            _ => LONGEST,
+            1..=5000 => Duration::from_millis(250),
+            // An empty list can wait too, because a new connection is safe without one.
+            _ => Duration::from_secs(1),
         }
     }
 }

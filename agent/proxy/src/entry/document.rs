@@ -124,7 +124,8 @@ impl SessionEntry {
     pub(crate) fn review_document(&self, shared: &Shared, now: u32, at: Instant) -> bool {
         let document = &self.document;
         // A paused session moves nothing, which says nothing about its document.
-        if !document.is_listed() || !shared.gate().carries_sessions(at) {
+        let is_paused = !shared.gate().carries_sessions(at) || self.may_be_forgotten(shared, now);
+        if !document.is_listed() || is_paused {
             return document.is_listed();
         }
         let link = self.link();
@@ -157,6 +158,17 @@ impl SessionEntry {
             .open_jobs()
             .put(self.job(0), (waited >= RESPONSE_WAIT).then_some(waiting));
         true
+    }
+
+    /// Whether the client has been silent since this former owner's thaw.
+    fn may_be_forgotten(&self, shared: &Shared, now: u32) -> bool {
+        let gate = shared.gate();
+        if !gate.is_finishing() {
+            return false;
+        }
+        let at = shared.now();
+        let sent_at = at.saturating_sub(self.timers.idle_for(Side::Client, now));
+        gate.may_have_lost_client(at, sent_at)
     }
 
     /// The evidence of what has reached the server, and not of what the client has done.
@@ -199,8 +211,7 @@ impl SessionEntry {
     ) {
         self.document.has_ended.store(true, Relaxed);
         let was_listed = self.document.is_listed();
-        let is_forgotten =
-            reason == CloseReason::ClientAbort && shared.gate().has_just_thawed(shared.now());
+        let is_forgotten = reason == CloseReason::ClientAbort && self.may_be_forgotten(shared, now);
         let reason = if is_forgotten {
             CloseReason::LeaseEnded
         } else {

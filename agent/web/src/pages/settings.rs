@@ -7,6 +7,7 @@ use crate::offload::offload;
 use crate::request::PageRequest;
 use crate::response::{self, HttpResponse};
 use crate::view::settings::{self as view, Policies};
+use ha_core::model::{Timing, TimingSettings};
 use ha_core::state::trust::Access;
 use http::StatusCode;
 use tonic::Status;
@@ -43,7 +44,7 @@ pub(super) async fn policies(request: &PageRequest<'_>, version: u64) -> Result<
         )
     })?;
     Ok(Policies {
-        timing: file.initial_timing(),
+        timing: TimingSettings::from(Timing::default()).with(file.timing, file.failover_timeout),
         planned_timing: file.config.planned_timing.map(|planned| *planned),
         on_quorum_loss: file.config.on_quorum_loss,
         owner_probe: file.config.owner_probe,

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use ha_core::routing::jobs::{BULK_BYTES, SILENCE_MAX};
 use ha_tests::carry_over::{BOUND, plan, wait_for_fault_tolerance};
-use ha_tests::cluster::Cluster;
+use ha_tests::cluster::{AGENT_PORT, Cluster};
 use ha_tests::system::System as _;
 use ha_tests::{assert_timing, require_root, wait};
 
@@ -42,7 +42,7 @@ fn freeze_and_lose_owner(vip: &'static str) {
 
     // The standbys do not hear that this job has begun.
     let topology = cluster.topology();
-    topology.cut_from_peers(1);
+    topology.block_tcp_port(1, AGENT_PORT);
     late.exchange(BULK_BYTES.into()).expect("the first page");
     sleep(Duration::from_millis(200));
     let frozen_at = Instant::now();
@@ -58,6 +58,11 @@ fn freeze_and_lose_owner(vip: &'static str) {
         let cut = history["cut_jobs"].as_array().expect("the cut jobs");
         let is_named = matches!(&cut[..], [job] if job["client"] == late_client.as_str());
         is_named.then_some(()).ok_or(history.to_string())
+    });
+    wait::until("the report to count only that session", BOUND, || {
+        let reports = cluster.cli_json(&["failovers"])?.to_string();
+        let is_right = reports.contains(r#""sessions_lost":1"#);
+        is_right.then_some(()).ok_or(reports)
     });
 
     cluster.make_owner(2, BOUND);

@@ -73,6 +73,15 @@ impl AwaitedLists {
         self
     }
 
+    /// The silent owners among these, without those that have handed over.
+    pub fn silent_owners(&self, now: Instant) -> impl Iterator<Item = NodeId> {
+        let due = self
+            .0
+            .iter()
+            .filter(move |(_, a)| a.is_due && a.term == 0 && now < a.until);
+        due.map(|(node, _)| *node)
+    }
+
     /// Ends the `completed` waits, except those that have begun again meanwhile.
     pub fn end(&mut self, completed: &AwaitedLists) {
         self.0

@@ -177,7 +177,7 @@ fn without_an_owner_the_connections_end_after_the_pause() {
     let mut finishing = moved(&[], &sessions([1], true));
     assert_eq!(finishing.on_owner(node(2), at_ms(1000)), at_ms(3000));
     assert_eq!(finishing.on_owner(node(2), at_ms(500)), at_ms(3000));
-    for (ms, end) in [(17_999, None), (18_000, Some(FinishEnd::NoOwner))] {
+    for (ms, end) in [(32_999, None), (33_000, Some(FinishEnd::NoOwner))] {
         assert_eq!(finishing.end(at_ms(ms), &facts(), node(1), None), end);
     }
 }

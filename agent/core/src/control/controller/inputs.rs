@@ -3,6 +3,7 @@
 use super::{ControllerSettings, NodeReport, RaftRole, RaftStatus};
 use crate::base::id::NodeId;
 use crate::base::time::{Instant, Timestamp};
+use crate::control::carry_over::check_cluster;
 use crate::model::AdminState;
 use crate::state::Facts;
 use std::collections::BTreeMap;
@@ -120,5 +121,10 @@ impl Inputs {
             .lacks_sockets
             .then(|| self.lacks_sockets_since.unwrap_or(now));
         self.own = report;
+    }
+
+    /// Whether this node can finish its connections through another owner.
+    pub fn can_finish(&self) -> bool {
+        self.own.can_carry_over && check_cluster(&self.facts).is_ok()
     }
 }

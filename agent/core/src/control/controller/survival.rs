@@ -11,7 +11,6 @@ use crate::base::id::{Epoch, NodeId};
 use crate::base::network::Network;
 use crate::base::time::Instant;
 use crate::base::version::CURRENT;
-use crate::control::carry_over;
 use crate::control::lease::LeaseGrants;
 use crate::control::lineage::StaleReason;
 use crate::control::survivor::{
@@ -268,7 +267,7 @@ impl Survival {
         if let Some(arbiter) = &mut self.arbiter
             && let Some(at) = granted_at.max()
         {
-            arbiter.gateway.on_company(at);
+            arbiter.gateway.on_contact(at);
         }
         if self
             .serving
@@ -326,8 +325,8 @@ impl Survival {
         !was_serving && self.is_serving()
     }
 
-    /// A full disk is no obstacle, because a survivor writes nothing. A survivor that runs out of
-    /// sockets keeps the VIP for its open sessions.
+    /// A full disk is no obstacle, because a survivor writes nothing. Neither is a silent `gateway`,
+    /// which the arbiter judges. A survivor that runs out of sockets keeps the VIP for its open sessions.
     ///
     /// Data below the supported record versions must first be rebased by a quorum. Until then, the
     /// other members may run an agent that follows other rules on the segment.
@@ -337,7 +336,10 @@ impl Survival {
             && self.superseded_at != Some(inputs.raft.committed)
             && ownership.is_claim_permitted()
             && (inputs.own.eligible
-                || inputs.own.obstacle == ObstacleKind::Disk
+                || matches!(
+                    inputs.own.obstacle,
+                    ObstacleKind::Disk | ObstacleKind::Gateway
+                )
                 || (inputs.own.lacks_sockets && self.is_serving()))
             && inputs.facts.members.contains_key(&inputs.settings.me)
     }
@@ -563,10 +565,7 @@ impl Survival {
         };
         // The lists need the peer port. A node that cannot write may not know the leader regardless.
         let reaches_leader = inputs.raft.leader == Some(to.node) || inputs.own.cannot_write;
-        if why == DropReason::Handover
-            && reaches_leader
-            && carry_over::can_finish(&inputs.facts, &inputs.own)
-        {
+        if why == DropReason::Handover && reaches_leader && inputs.can_finish() {
             ownership.carry_over();
         }
         self.stop_serving(ownership, why, actions);

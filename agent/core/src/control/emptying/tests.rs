@@ -145,6 +145,6 @@ fn the_limit_falls_back_to_a_minute_only_for_a_machine_that_stays_alone() {
     };
     assert_eq!(ends_at(0..0), Some(300));
     assert_eq!(ends_at(0..400), Some(60));
-    assert_eq!(ends_at(100..115), Some(300), "a pause");
-    assert_eq!(ends_at(100..400), Some(130));
+    assert_eq!(ends_at(100..130), Some(300), "a pause");
+    assert_eq!(ends_at(100..400), Some(135));
 }

@@ -10,6 +10,7 @@ use crate::base::time::{Instant, Timestamp};
 use crate::base::units::{millis, span};
 use crate::control::failover_report::recorder::{Observation, ObservationKind};
 use crate::control::survivor::SegmentTiming;
+use crate::routing::jobs::SILENCE_MAX;
 use crate::state::Facts;
 use crate::state::failover_report::{
     Downtime, FailoverReports, FailoverSubject, FailoverTimeline, SurvivorTakeover, TimelineEntry,
@@ -203,6 +204,16 @@ impl Takeovers {
         }
         self.pending.retain(|p| p.verdict != ClaimVerdict::Refuted);
         std::mem::take(&mut self.split_brains)
+    }
+
+    /// The silent owner has returned `at` that time, and finishes its sessions.
+    pub fn on_owner_thawed(&mut self, at: Instant) {
+        for pending in &mut self.pending {
+            if (pending.began..pending.began + SILENCE_MAX).contains(&at) {
+                let sessions = &mut pending.takeover.course.sessions;
+                *sessions = sessions.map(|_| 0);
+            }
+        }
     }
 
     pub fn is_empty(&self) -> bool {

@@ -295,12 +295,14 @@ impl Arbiter {
             Standby if !misses_members && self.paths.is_due(now) => Some(QueryTopic::Paths),
             _ => Some(QueryTopic::Hosts),
         };
+        // A member's answer cannot replace the gateway's, and would hide that another host answers.
+        let asks_gateway = is_idle_round || self.gateway.is_due(now, self.timing);
         Some(Round {
             sent: now,
             announced: announces.then_some(self.role),
             is_relayed,
-            members_count: matches!(self.role, Ready | Owner) && !is_idle_round,
-            asks_gateway: is_idle_round || self.gateway.is_due(now, self.timing),
+            members_count: matches!(self.role, Ready | Owner) && !asks_gateway,
+            asks_gateway,
             topic,
         })
     }
@@ -393,7 +395,7 @@ impl Arbiter {
             self.faults
                 .on_owner_heard(now, on_segment.is_some(), self.timing);
             if !matches!(self.role, Owner | Survivor) {
-                self.gateway.on_company(now);
+                self.gateway.on_contact(now);
             }
         }
         if on_segment.is_some() {
@@ -448,7 +450,7 @@ impl Arbiter {
                 return Reaction::Tell(BeaconKind::OwnerHeard(other.node));
             }
             (Candidate, Ready | Candidate) if role == Ready || other.outranks(own) => {
-                self.gateway.on_company(now);
+                self.gateway.on_contact(now);
                 self.restart_wait(now);
             }
             _ => {}
@@ -523,7 +525,7 @@ impl Arbiter {
     /// member may be a survivor.
     pub(crate) fn permit_only_server(&mut self, now: Instant) -> Option<Instant> {
         (self.live_at, self.announced_at) = (Some(now), now);
-        self.gateway.on_company(now);
+        self.gateway.on_contact(now);
         if self.role == Ready && now >= self.role_since + self.timing.silence {
             self.exclude_survivors_from(now);
         }

@@ -44,6 +44,7 @@ pub struct NextOwner {
     /// The lease thread takes this lock and the next, so nobody keeps them long.
     awaited: Mutex<AwaitedLists>,
     installed: Mutex<Installed>,
+    last_thaw: Mutex<Option<(NodeId, Instant)>>,
     changed: Notify,
     /// The connections that have left the lists.
     departed: Mutex<Vec<ClientConnection>>,
@@ -122,10 +123,26 @@ impl NextOwner {
     }
 
     /// See [`AwaitedLists::on_owner_heard`].
-    pub(crate) fn on_owner_heard(&self, now: Instant, node: NodeId) {
-        if self.has_host() {
-            lock(&self.awaited).on_owner_heard(now, node);
+    pub(crate) fn on_owner_heard<R: Runtime>(
+        &self,
+        now: Instant,
+        node: NodeId,
+        consensus: &Consensus<R>,
+    ) {
+        let Some(host) = self.host.get() else { return };
+        let mut awaited = lock(&self.awaited);
+        awaited.on_owner_heard(now, node);
+        // An owner whose clock had stopped claims the VIPs once more when it thaws. The wait for its
+        // list must not lapse until the next hold, because the tickles could not be taken back.
+        if host.owns_vip() && awaited.on_hold(now, |node| may_finish(consensus, node)) {
+            host.withhold_resets(awaited.until());
+            self.changed.notify_one();
         }
+    }
+
+    /// The last silent owner that has returned in time with sessions to finish, and when.
+    pub fn last_thaw(&self) -> Option<(NodeId, Instant)> {
+        *lock(&self.last_thaw)
     }
 
     /// Call before a `Release` is answered, and so before this node can gain the VIPs.
@@ -237,6 +254,13 @@ impl NextOwner {
         let is_dead = |id: &ServerId| view.routes.server(*id).is_some_and(|(_, s)| s.dead);
         *lock(&self.dead) = servers.filter(is_dead).collect();
         self.publish(passed);
+        let finishing = self.sessions_by_node();
+        if let Some(node) = completed
+            .silent_owners(now)
+            .find(|n| finishing.contains_key(n))
+        {
+            *lock(&self.last_thaw) = Some((node, now));
+        }
         let mut awaited = lock(&self.awaited);
         let until = awaited.until();
         awaited.end(&completed);

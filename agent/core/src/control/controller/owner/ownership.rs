@@ -3,7 +3,6 @@
 use super::pause::SessionPause;
 use crate::base::id::Epoch;
 use crate::base::time::Instant;
-use crate::control::carry_over;
 use crate::control::controller::inputs::Inputs;
 use crate::control::controller::{Action, DropReason};
 
@@ -124,8 +123,7 @@ impl Ownership {
     }
 
     pub fn on_step(&mut self, inputs: &Inputs, now: Instant) {
-        let can_finish = carry_over::can_finish(&inputs.facts, &inputs.own);
-        self.pause.on_step(now, can_finish);
+        self.pause.on_step(now, inputs.can_finish());
     }
 
     /// Has the paused sessions reset once another node owns the VIP.
