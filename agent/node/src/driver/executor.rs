@@ -13,7 +13,7 @@ use ha_core::control::carry_over::check_cluster;
 use ha_core::control::controller::{Action, DropReason, Event, SessionFate};
 use ha_core::control::direct::{DirectProbe, DirectProbeError};
 use ha_core::control::lease::Lease;
-use ha_core::control::survivor::VipBeacon;
+use ha_core::control::survivor::{BeaconKind, SegmentRole, VipBeacon};
 use ha_core::model::PortRange;
 use ha_core::model::VirtualIp;
 use ha_core::model::node_address;
@@ -26,6 +26,8 @@ use std::time::Duration;
 
 /// A later reply to a `Lease` or `Release` is useless.
 const LEASE_CALL_TIMEOUT: Duration = Duration::from_secs(1);
+/// Less than any wait for a survivor.
+const CLAIM_VALID_FOR: Duration = Duration::from_secs(1);
 
 pub struct ActionExecutor<'a, R: Runtime> {
     pub env: &'a Environment,
@@ -152,6 +154,12 @@ impl<R: Runtime> ActionExecutor<'_, R> {
     }
 
     fn send_beacon(&self, beacon: VipBeacon, to_peers: bool) {
+        // A freeze can fall between the decision and this call. The claim of a former owner would
+        // make a survivor yield to nobody.
+        let is_claim = beacon.kind == BeaconKind::Role(SegmentRole::Owner);
+        if is_claim && self.env.clock.now() > beacon.stamp + CLAIM_VALID_FOR {
+            return;
+        }
         self.env.addresses.send_beacon(beacon);
         if to_peers {
             for member in self.consensus.history().members() {

@@ -567,6 +567,9 @@ impl Survival {
         let reaches_leader = inputs.raft.leader == Some(to.node) || inputs.own.cannot_write;
         if why == DropReason::Handover && reaches_leader && inputs.can_finish() {
             ownership.carry_over();
+        } else if why != DropReason::Handover {
+            // The rival may be an owner that has just thawed, and is about to notice its loss.
+            ownership.give_way();
         }
         self.stop_serving(ownership, why, actions);
         ownership.release(why, actions);

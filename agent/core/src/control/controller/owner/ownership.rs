@@ -84,6 +84,11 @@ impl Ownership {
         self.pause.carry_over();
     }
 
+    /// Keeps running sessions through the next drop, which is in favour of a rival.
+    pub const fn give_way(&mut self) {
+        self.pause.give_way();
+    }
+
     /// Drops the VIP even if this node does not own it, because a handover waits for the drop.
     pub fn hand_over(&mut self, carries_over: bool, actions: &mut Vec<Action>) {
         if carries_over {

@@ -13,7 +13,7 @@ enum Sessions {
     Running {
         until: Instant,
     },
-    /// The lease has expired, and the VIP has not been dropped yet.
+    /// The lease has expired or a rival has won, and the VIP has not been dropped yet.
     Lapsed,
     Paused,
     /// The next owner passes their packets on.
@@ -70,6 +70,13 @@ impl SessionPause {
     pub const fn carry_over(&mut self) {
         if matches!(self.sessions, Sessions::Running { .. }) {
             self.sessions = Sessions::Finishing;
+        }
+    }
+
+    /// Has running sessions pause at the next drop, if they can be finished through another owner.
+    pub const fn give_way(&mut self) {
+        if matches!(self.sessions, Sessions::Running { .. }) && self.may_finish() {
+            self.sessions = Sessions::Lapsed;
         }
     }
 

@@ -379,3 +379,26 @@ fn an_ineligible_node_answers_a_waiting_leader() {
             .any(|a| matches!(a, Action::SendBeacon { beacon, .. } if beacon.kind == denial))
     );
 }
+
+#[test]
+fn a_survivor_that_yields_to_an_owner_keeps_its_sessions_if_it_can_finish_them() {
+    for (can_carry_over, expected) in [(true, SessionFate::Pause), (false, SessionFate::Reset)] {
+        let mut node = serving_node();
+        let mut facts = Facts::clone(node.c.facts());
+        Arc::make_mut(&mut facts.config).frontends = vec![crate::testing::frontend("f", "b", 9100)];
+        node.feed(Event::Applied(Arc::new(facts)));
+        node.feed(Event::Own(Arc::new(NodeReport {
+            eligible: true,
+            can_carry_over,
+            ..NodeReport::default()
+        })));
+        run(&mut node, 5000, None);
+        assert!(node.c.serving_without_quorum().is_some());
+        let actions = node.feed(beacon_from(2, SegmentRole::Owner));
+        let fate = actions.iter().find_map(|action| match action {
+            Action::Drop { sessions, .. } => Some(*sessions),
+            _ => None,
+        });
+        assert_eq!(fate, Some(expected));
+    }
+}
