@@ -85,6 +85,7 @@ impl Api {
                 counters.clone(),
                 observations,
                 outage_history.clone(),
+                tickles.clone(),
             )),
             journal: Arc::new(JournalService::new(cx.clone(), journal.clone(), searches)),
             membership: Membership::new(cx.clone()),

@@ -6,6 +6,7 @@ use crate::counters::CounterService;
 use crate::error::RequestError;
 use crate::observations::{Observations, TrafficSnapshot};
 use crate::outage_history::OutageHistory;
+use crate::tickle::Tickles;
 use futures_util::future::join;
 use ha_core::base::id::{NodeId, ServerId};
 use ha_core::base::sync::lock;
@@ -51,6 +52,7 @@ pub(crate) struct Failovers {
     counters: Arc<CounterService>,
     observations: Arc<Observations>,
     history: Arc<OutageHistory>,
+    tickles: Arc<Tickles>,
     takeovers: Mutex<Takeovers>,
 }
 
@@ -60,6 +62,7 @@ impl Failovers {
         counters: Arc<CounterService>,
         observations: Arc<Observations>,
         history: Arc<OutageHistory>,
+        tickles: Arc<Tickles>,
     ) -> Self {
         Failovers {
             takeovers: Mutex::new(Takeovers::new(cx.member.id)),
@@ -67,6 +70,7 @@ impl Failovers {
             counters,
             observations,
             history,
+            tickles,
         }
     }
 
@@ -137,7 +141,7 @@ impl Failovers {
         let has_quorum = cx.driver.ask(move |c| c.has_lost_quorum(now)).await == Some(false);
         let (facts, sessions) = (cx.consensus.facts(), self.counters.open_sessions());
         if let Some((_, at)) = cx.consensus.carry_over().next_owner.last_thaw() {
-            lock(&self.takeovers).on_owner_thawed(at);
+            lock(&self.takeovers).on_owner_thawed(at, self.tickles.idle_orphans());
         }
         let due = lock(&self.takeovers).step(now, &facts, has_quorum, sessions);
         if let Some(takeover) = due {
@@ -264,7 +268,11 @@ impl Failovers {
         let has_thawed = last_thaw.is_some_and(|(node, at)| {
             from == Some(node) && (held..held + SILENCE_MAX).contains(&at)
         });
-        if (from == to && has_resumed) || has_thawed {
+        if has_thawed {
+            let idle = self.tickles.idle_orphans();
+            timeline.sessions = timeline.sessions.map(|all| all.min(idle));
+        }
+        if from == to && has_resumed {
             timeline.sessions = timeline.sessions.map(|_| 0);
         }
         Some(FailoverTimeline {

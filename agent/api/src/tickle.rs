@@ -8,10 +8,10 @@ use crate::context::Context;
 use crate::error::RequestError;
 use crate::member_client::Members;
 use ha_core::base::sync::lock;
-use ha_core::control::tickle::{BATCH_MAX, Standby, Update, UpdateReply};
+use ha_core::control::tickle::{BATCH_MAX, Orphans, Standby, Update, UpdateReply};
 use ha_core::model::Member;
 use ha_proto::control as pb;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 const SEND_WITHIN: Duration = Duration::from_secs(2);
@@ -23,6 +23,8 @@ pub struct Tickles {
     is_enabled: AtomicBool,
     standby: Mutex<Standby>,
     sent: AtomicU64,
+    /// The connections that the last owner had listed as idle, when this node last gained the VIP.
+    idle_orphans: AtomicU32,
 }
 
 impl Tickles {
@@ -33,6 +35,7 @@ impl Tickles {
             is_enabled: AtomicBool::new(false),
             standby: Mutex::default(),
             sent: AtomicU64::new(0),
+            idle_orphans: AtomicU32::new(0),
         }
     }
 
@@ -44,6 +47,17 @@ impl Tickles {
     /// The connections that this node would tickle if it gained the VIP.
     pub fn standby(&self) -> MutexGuard<'_, Standby> {
         lock(&self.standby)
+    }
+
+    /// Removes and returns those connections, because this node has gained the VIP.
+    pub fn take_orphans(&self) -> Orphans {
+        let orphans = self.standby().take(self.cx.env.clock.now());
+        self.idle_orphans.store(orphans.idle.len() as u32, Relaxed);
+        orphans
+    }
+
+    pub(crate) fn idle_orphans(&self) -> u32 {
+        self.idle_orphans.load(Relaxed)
     }
 
     /// Adds to the number of tickle ACKs in the statistics.

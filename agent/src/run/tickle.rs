@@ -125,7 +125,7 @@ impl Tickler {
         };
         // Sessions that have resumed after a pause are no orphans.
         self.scan(&mut period).await;
-        let orphans = self.tickles.standby().take(boot_now());
+        let orphans = self.tickles.take_orphans();
         schedule(&mut period, orphans.idle);
         hold(&mut period, orphans.all);
         let clock = &self.cx.env.clock;

@@ -302,8 +302,8 @@ fn the_reports_count_the_sessions_that_a_drill_cuts() {
         let connect = |_| Connection::open(client.namespace(), from, cluster.address());
         let open: Result<Vec<_>, _> = (0..9).map(connect).collect();
         let mut open = open.expect("nine connections");
-        // The owner sends its count to the other nodes once a second.
-        std::thread::sleep(Duration::from_secs(2));
+        // The connections are idle 2 s after their banner, which the other nodes hear within a second.
+        std::thread::sleep(Duration::from_secs(3));
         Drill::start(&cluster, owner, "json", &["--step", step]).finish(&mut cluster);
         open.retain_mut(|connection| connection.exchange(1).is_ok());
         assert_eq!(9 - open.len(), lost, "{step}");

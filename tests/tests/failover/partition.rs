@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use ha_tests::cluster::Plan;
+use ha_tests::cluster::{Cluster, Plan};
 use ha_tests::in_both_families;
 use ha_tests::netns::Family;
 use ha_tests::require_root;
@@ -163,7 +163,15 @@ enum Lost {
 }
 
 fn one_way(family: Family, lost: Lost) {
-    let run = Watched::start(Plan::beside_others().in_family(family));
+    // The old owner may still list a session of the client. If that led to its own server, the client
+    // would wait for it in case it is only frozen, which is no downtime of the VIP.
+    let mut plan = Plan::beside_others().in_family(family);
+    for backend in &mut plan.config.backends {
+        backend.servers.remove(0);
+    }
+    let cluster = Cluster::start(plan);
+    cluster.make_owner(1, SOON);
+    let run = Watched::over(cluster);
     let old = run.owner();
     let topology = run.cluster.topology();
     let others: Vec<_> = topology

@@ -59,9 +59,9 @@ fn freeze_and_lose_owner(vip: &'static str) {
         let is_named = matches!(&cut[..], [job] if job["client"] == late_client.as_str());
         is_named.then_some(()).ok_or(history.to_string())
     });
-    wait::until("the report to count only that session", BOUND, || {
+    wait::until("the report to count only the two resets", BOUND, || {
         let reports = cluster.cli_json(&["failovers"])?.to_string();
-        let is_right = reports.contains(r#""sessions_lost":1"#);
+        let is_right = reports.contains(r#""sessions_lost":2"#);
         is_right.then_some(()).ok_or(reports)
     });
 

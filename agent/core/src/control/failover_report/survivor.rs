@@ -206,12 +206,12 @@ impl Takeovers {
         std::mem::take(&mut self.split_brains)
     }
 
-    /// The silent owner has returned `at` that time, and finishes its sessions.
-    pub fn on_owner_thawed(&mut self, at: Instant) {
+    /// The silent owner has returned `at` that time, and finishes all but its `idle` sessions.
+    pub fn on_owner_thawed(&mut self, at: Instant, idle: u32) {
         for pending in &mut self.pending {
             if (pending.began..pending.began + SILENCE_MAX).contains(&at) {
                 let sessions = &mut pending.takeover.course.sessions;
-                *sessions = sessions.map(|_| 0);
+                *sessions = sessions.map(|all| all.min(idle));
             }
         }
     }
