@@ -85,6 +85,7 @@ struct HalfOpen {
     /// When the SYN-ACK was sent, unless it was sent more than once.
     answered: Option<Duration>,
     repeats: u32,
+    is_silent: bool,
     due: Duration,
 }
 
@@ -157,6 +158,7 @@ impl Handshakes {
                 hop,
                 answered: Some(now),
                 repeats: 0,
+                is_silent: false,
                 due,
             };
             self.half_open.insert(key, half_open);
@@ -217,6 +219,12 @@ impl Handshakes {
         }
     }
 
+    pub(crate) fn silence(&mut self) {
+        for known in self.half_open.values_mut() {
+            known.is_silent = true;
+        }
+    }
+
     /// Repeats the SYN-ACKs that are due, and returns the time of the next.
     pub(crate) fn poll(&mut self, now: Duration, wire: &dyn Wire) -> Option<Duration> {
         loop {
@@ -231,7 +239,9 @@ impl Handshakes {
                     known.answered = None;
                     known.due = now + Duration::from_secs(1 << known.repeats);
                     self.timers.insert((known.due, key));
-                    known.agreement.answer(known.hop, wire);
+                    if !known.is_silent {
+                        known.agreement.answer(known.hop, wire);
+                    }
                 }
                 _ => self.remove(key),
             }

@@ -192,6 +192,11 @@ impl Stack {
         keys.map(|key| (key.local, key.peer)).collect()
     }
 
+    /// Repeats no SYN-ACK of the present handshakes. Their peers can still complete them.
+    pub fn silence_handshakes(&self) {
+        lock(&self.registry().table).handshakes.silence();
+    }
+
     /// Ends every connection with a reset.
     pub fn reset_all(&self) {
         self.registry().end(None, true);

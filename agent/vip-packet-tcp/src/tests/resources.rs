@@ -98,6 +98,17 @@ fn the_syn_ack_is_repeated_when_the_last_ack_is_lost() {
 }
 
 #[test]
+fn a_silenced_handshake_repeats_no_syn_ack_and_can_still_be_completed() {
+    let mut network = Network::new();
+    let client = network.knock(0).unwrap();
+    network.stack.silence_handshakes();
+    network.wait(secs(20));
+    assert_eq!(client.controls(&network), []);
+    network.inject(&client.ack(0, 0, 256));
+    assert!(network.stack.accept().is_some());
+}
+
+#[test]
 fn limits_and_closed_ports_refuse_with_a_reset() {
     let mut network = Network::with(|s| (s.max_connections, s.backlog) = (2, 1));
     let (first, second) = (network.knock(0).unwrap(), network.knock(1).unwrap());
