@@ -67,7 +67,12 @@ pub const ALL: &[Bug] = &[
         Theme::Site,
         &["false hang"],
     ),
-    bug("no-first-turn", Planted::NoFirstTurn, Theme::Site, &["job"]),
+    bug(
+        "no-first-turn",
+        Planted::NoFirstTurn,
+        Theme::Site,
+        &["availability"],
+    ),
     bug(
         "ignores-late-votes",
         Planted::IgnoresLateVotes,

@@ -45,6 +45,13 @@ pub(super) async fn play(site: &Site, event: SiteEvent) {
         }
         // The judge adds up the silences within this time.
         world_ms(site.setup.aftermath()).await;
+        // A move would cut the jobs of a cluster that cannot carry its connections over.
+        let is_owner_healthy = matches!(event, SiteEvent::SwitchPause | SiteEvent::FrozenStandbys);
+        if is_owner_healthy && site.universe.owner() != Some(owner) {
+            site.violate(format!(
+                "availability: a pause took the VIP from node-{owner}"
+            ));
+        }
     }
 }
 
