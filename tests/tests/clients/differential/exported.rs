@@ -190,10 +190,9 @@ fn installed(profile: ha_config_profiles::Profile) -> String {
         };
         (setting.name.to_owned(), value)
     });
-    let text = profile
+    profile
         .write_by_label(&Vec::from_iter(values))
-        .expect("the examples are valid");
-    text.replace("timing = \"lan\"", "timing = \"wan\"")
+        .expect("the examples are valid")
 }
 
 /// The hosts and ports of a profile's servers. The third fails only the last part of each check:
