@@ -30,6 +30,7 @@ pub mod recovery_guards;
 pub mod revert_guard;
 pub mod routed_arp;
 pub mod sign_in_throttle;
+pub mod spares;
 pub mod survivor;
 pub mod tickle;
 pub mod vip_check;

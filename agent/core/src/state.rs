@@ -275,7 +275,7 @@ impl ClusterState {
             } => {
                 let done = next.order(target, order, *force, *expect, at, by);
                 if done.is_ok() {
-                    next.end_blocked_plans(target, at);
+                    next.end_superseded_plans(target, at);
                 }
                 done
             }

@@ -84,6 +84,7 @@ kinds! {
     30 => ha_core::routing::jobs::JobQuery,
     31 => ha_core::routing::jobs::JobCount,
     32 => ha_core::control::cut_jobs::JobList,
+    33 => ha_core::control::local_changes::SavedChanges,
 }
 
 /// Why a record cannot be decoded or encoded.

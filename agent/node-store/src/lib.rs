@@ -480,6 +480,7 @@ const fn meta_key(key: Meta) -> &'static [u8] {
         Meta::Vote => b"m-vote",
         Meta::Purged => b"m-purged",
         Meta::Committed => b"m-committed",
+        Meta::LocalChanges => b"m-local-changes",
     }
 }
 

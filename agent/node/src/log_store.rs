@@ -15,6 +15,8 @@ pub enum Meta {
     Purged,
     /// The last committed entry. May lag.
     Committed,
+    /// The changes that this node has accepted as a survivor, until a leader has decided on them.
+    LocalChanges,
 }
 
 /// Changes that are applied atomically.

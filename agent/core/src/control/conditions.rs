@@ -35,6 +35,7 @@ use crate::control::controller::{FaultTolerance, NodeReport, ObstacleKind, STEAD
 use crate::control::hooks::is_written_on;
 use crate::control::packet_loss::LinkLosses;
 use crate::control::revert_guard::Confirmation;
+use crate::control::spares;
 use crate::control::vip_probe::{RouteFault, VipVerdict};
 use crate::model::check::HealthReason;
 use crate::model::{AdminState, Group, Severity};
@@ -158,6 +159,7 @@ impl Situation<'_> {
         found.extend(self.hooks());
         found.extend(self.direct_servers());
         found.extend(self.servers());
+        found.extend(self.last_server(&found));
         found.extend(self.extra_active());
         found.extend(self.maintenance_lock());
         found.sort_by_key(|c| Reverse(c.severity));
@@ -404,6 +406,41 @@ impl Situation<'_> {
             severity,
             text,
         ))
+    }
+
+    /// A service that has lost its last spare server. One that never had a spare is no news.
+    fn last_server(&self, found: &[Condition]) -> Option<Condition> {
+        use ConditionKind::{DirectFailed, NodeDown, RedundancyLost, ServerDown, ServerHung};
+        if self.tolerance.is_none() || found.iter().any(|c| c.kind == RedundancyLost) {
+            return None;
+        }
+        // It must not be announced before its cause, whose message includes it.
+        let has_cause = found.iter().any(|c| {
+            c.severity >= Severity::Warning
+                && matches!(c.kind, DirectFailed | NodeDown | ServerDown | ServerHung)
+        });
+        let is_unanswered = |id| self.unanswered_spares.contains_key(&id);
+        let (facts, routes) = (self.facts, self.routes);
+        let services =
+            spares::by_service(facts, routes, self.overlay, self.unreachable, is_unanswered);
+        let weak = services.into_iter().filter_map(|(backend, nodes)| {
+            let last = *nodes.usable.first().filter(|_| nodes.spares() == 0)?;
+            let mut others = nodes.failed.union(&nodes.absent);
+            others.find(|node| **node != last)?;
+            let is_fault = |node: &NodeId| *node != last && !self.in_maintenance(*node);
+            Some((
+                has_cause && nodes.failed.iter().any(is_fault),
+                backend,
+                last,
+            ))
+        });
+        let (is_fault, backend, last) = weak.max()?;
+        let text = format!(
+            "no redundancy: only {} has a usable server of backend {backend}, and losing it causes an outage",
+            facts.node_name(last)
+        );
+        let severity = warning_unless(!is_fault);
+        Some(Condition::new(RedundancyLost, "", severity, text))
     }
 
     fn has_maintenance_just_ended(&self) -> bool {

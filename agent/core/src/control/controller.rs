@@ -64,6 +64,7 @@ use leadership::Leadership;
 use maintenance::planned::PlanScheduler;
 use membership::campaign::Campaign;
 use membership::first_turn::FirstTurn;
+pub use membership::standing::Standing;
 use membership::timing::TimingWatch;
 use membership::upgrade::Upgrade;
 pub use membership::voters::{FaultTolerance, LagPolicy, VoterChangeRefusal};

@@ -1,4 +1,4 @@
-//! The changes that a survivor keeps in memory until a leader has decided on them.
+//! The changes that a survivor keeps until a leader has decided on them.
 //!
 //! They overlay the replicated state, but add no events and no sequence numbers to it. A change
 //! applies only while the replicated state of its target is the one on which it was made, so its
@@ -168,9 +168,35 @@ pub struct LocalChanges {
     /// By number, each with the log index at which a leader has decided on it.
     changes: BTreeMap<u64, (LocalChange, Option<u64>)>,
     last_number: u64,
+    /// The log index that the changes had seen. After a restart, the log is replayed up to it.
+    seen: u64,
 }
 
+/// What a restart must keep: the log index that the changes had seen, and each undecided change with its base.
+pub type SavedChanges = (u64, Vec<(StampedCommand, u64)>);
+
 impl LocalChanges {
+    pub fn restore((seen, saved): SavedChanges) -> LocalChanges {
+        let changes = saved
+            .into_iter()
+            .map(|(stamped, base)| (LocalChange { stamped, base }, None));
+        let changes = BTreeMap::from_iter((1..).zip(changes));
+        LocalChanges {
+            last_number: changes.len() as u64,
+            changes,
+            seen,
+        }
+    }
+
+    pub fn to_saved(&self) -> SavedChanges {
+        let undecided = self
+            .changes
+            .values()
+            .filter(|(_, decided)| decided.is_none());
+        let saved = undecided.map(|(change, _)| (change.stamped.clone(), change.base));
+        (self.seen, saved.collect())
+    }
+
     /// Accepts `ready`, `override up` or an audit event. `facts` is the replicated state.
     ///
     /// # Errors
@@ -297,10 +323,12 @@ impl LocalChanges {
         self.changes
             .retain(|_, (_, decided)| decided.is_none_or(|index| applied < index));
         let mut changed = facts.clone();
+        self.seen = self.seen.max(applied);
         for (change, _) in self.changes.values_mut() {
-            match change.applies_to(facts) {
-                true => change.overlay(Arc::make_mut(&mut changed)),
-                false => change.base = SUPERSEDED,
+            if change.applies_to(facts) {
+                change.overlay(Arc::make_mut(&mut changed));
+            } else if applied == self.seen {
+                change.base = SUPERSEDED;
             }
         }
         changed

@@ -1,10 +1,9 @@
 //! Decides whether a group makes up for a backend that has no usable server.
 
 use crate::model::GroupMember;
-use crate::routing::view::{BackendView, ClientKind, Routes, ServerView};
+use crate::routing::view::{BackendView, Routes, ServerView};
 use crate::state::Facts;
 use crate::state::events::rating::has_frontend;
-use crate::state::overlay::Findings;
 
 /// Whether other backends serve this backend's clients: it is reached only through groups, and each
 /// of them has a member that accepts new clients.
@@ -19,10 +18,9 @@ pub fn spills_over(facts: &Facts, routes: &Routes, backend: &str) -> bool {
 /// Keeps the sessions of a dead machine while their clients have nowhere to go. A reset would gain
 /// nothing, and the machine may yet resume.
 pub(super) fn spare_stranded_sessions(facts: &Facts, backends: &mut [BackendView]) {
-    let is_usable = |s: &ServerView| !s.is_silent() && s.accepts(ClientKind::New);
     for place in 0..backends.len() {
         let has_dead = backends[place].servers.iter().any(|s| s.dead);
-        if has_dead && !has_server(facts, backends, place, is_usable) {
+        if has_dead && !has_server(facts, backends, place) {
             for server in &mut backends[place].servers {
                 server.dead = false;
             }
@@ -31,16 +29,10 @@ pub(super) fn spare_stranded_sessions(facts: &Facts, backends: &mut [BackendView
 }
 
 /// Lets restarting servers keep their clients unless another server is known to take them.
-pub(super) fn keep_last_servers(facts: &Facts, found: &Findings, backends: &mut [BackendView]) {
-    let is_usable = |s: &ServerView| {
-        s.accepts(ClientKind::New)
-            && !s.is_silent()
-            && !found.has_enforced_hang(s.id)
-            && !found.failing_beside_restart.contains(&s.id)
-    };
+pub(super) fn keep_last_servers(facts: &Facts, backends: &mut [BackendView]) {
     for place in 0..backends.len() {
         let is_restarting = backends[place].servers.iter().any(|s| s.restarting);
-        if is_restarting && !has_server(facts, backends, place, is_usable) {
+        if is_restarting && !has_server(facts, backends, place) {
             for server in &mut backends[place].servers {
                 // A machine that has gone off is no help.
                 server.restarting &= server.is_silent();
@@ -50,12 +42,8 @@ pub(super) fn keep_last_servers(facts: &Facts, found: &Findings, backends: &mut 
 }
 
 /// Whether every client of the backend at `place` finds a usable server, there or in its group.
-fn has_server(
-    facts: &Facts,
-    backends: &[BackendView],
-    place: usize,
-    is_usable: impl Fn(&ServerView) -> bool + Copy,
-) -> bool {
+fn has_server(facts: &Facts, backends: &[BackendView], place: usize) -> bool {
+    let is_usable = ServerView::can_stand_in;
     let takes = |m: &GroupMember| {
         let mut all = backends.iter();
         all.any(|b| b.name == m.backend && b.servers.iter().any(is_usable))

@@ -121,6 +121,17 @@ impl ServerView {
         is_admitted && !is_in_reserve && self.cut.is_none()
     }
 
+    /// The answer for a refusal or a wait. See [`Usability::for_guards`].
+    pub fn enforced_usability(&self) -> Usability {
+        let is_hang_enforced = self.hang.as_ref().is_some_and(|hang| hang.is_enforced);
+        self.usability().for_guards(is_hang_enforced)
+    }
+
+    /// Whether the clients of another server would be served here.
+    pub fn can_stand_in(&self) -> bool {
+        self.accepts(ClientKind::New) && self.enforced_usability().works()
+    }
+
     /// Since when new connections avoid it because it hangs.
     pub fn avoided_since(&self) -> Option<Instant> {
         self.hang.as_ref()?.avoided_since

@@ -198,7 +198,7 @@ impl Routes {
         };
         let backends = facts.config.backends.iter();
         let mut backends = Vec::from_iter(backends.map(|b| backend_view(facts, b, overlay)));
-        super::spill_over::keep_last_servers(facts, &overlay.findings, &mut backends);
+        super::spill_over::keep_last_servers(facts, &mut backends);
         super::spill_over::spare_stranded_sessions(facts, &mut backends);
         let backends: Vec<Arc<BackendView>> = backends.into_iter().map(shared).collect();
         let address: BTreeMap<&str, IpAddr> = facts
@@ -564,7 +564,8 @@ pub(crate) fn backend_view(facts: &Facts, b: &Backend, overlay: &Overlay) -> Bac
                 sticky: status.sticky,
                 up,
                 warms: status.cause == StateCause::Checks && overlay.warms(facts, id),
-                failing: overlay.failing.contains(&id),
+                failing: overlay.failing.contains(&id)
+                    || found.failing_beside_restart.contains(&id),
                 has_direct_fault: direct_problem(facts, id).is_some(),
                 liveness,
                 overdue_ports: found.overdue_ports.get(&id).cloned().unwrap_or_default(),

@@ -7,6 +7,8 @@
 //!
 //! A step is rejected if another node is out or a backend would have no server left. The plan then
 //! records the reason and retries until its end time.
+//!
+//! A window returns only what it has taken out. What a user has taken out stays that user's.
 
 use super::{Facts, plain};
 use crate::base::time::{Timestamp, outlasting};
@@ -123,13 +125,14 @@ impl Facts {
         Ok(Outcome::Done)
     }
 
-    /// Ends the target's blocked plans, because a user has changed its state.
-    pub(super) fn end_blocked_plans(&mut self, target: &AdminTarget, at: Timestamp) {
-        let waits = |p: &&PlannedMaintenance| {
-            p.order.target == *target && p.step == PlanStep::Planned && !p.waits.is_empty()
+    /// Ends the plans that a user's change of `target` has made pointless.
+    pub(super) fn end_superseded_plans(&mut self, target: &AdminTarget, at: Timestamp) {
+        let is_superseded = |p: &&PlannedMaintenance| match p.step {
+            PlanStep::Planned => p.order.target == *target && !p.waits.is_empty(),
+            _ => self.keeps_reasons_apart() && self.share_of(p).is_none(),
         };
-        let waiting: Vec<_> = self.planned.iter().filter(waits).cloned().collect();
-        for plan in waiting {
+        let superseded: Vec<_> = self.planned.iter().filter(is_superseded).cloned().collect();
+        for plan in superseded {
             let why = stored_text::PLAN_SUPERSEDED.stored;
             self.end_plan(&plan, why, at, "");
         }
@@ -147,8 +150,10 @@ impl Facts {
             return Err(Rejection::NothingPlanned(target.name()));
         };
         let plan = plan.clone();
-        if plan.step != PlanStep::Planned && self.is_as_planned(&plan) {
-            self.set_ready(&plan, at, by)?;
+        if plan.step != PlanStep::Planned
+            && let Some(share) = self.share_of(&plan)
+        {
+            self.set_ready(&plan, &share, at, by)?;
         }
         self.end_plan(&plan, "it was cancelled", at, by);
         Ok(Outcome::Done)
@@ -167,14 +172,27 @@ impl Facts {
             self.end_plan(&plan, stored_text::PLAN_TARGET_REMOVED.stored, at, "");
             return Ok(Outcome::Done);
         }
-        if plan.step != PlanStep::Planned && !self.is_as_planned(&plan) {
+        // The drain of a rolling restart is no user's. The plan waits for its lock.
+        let is_locked = self
+            .maintenance
+            .as_ref()
+            .is_some_and(|lock| lock.expires > at);
+        let may_begin = plan.step == PlanStep::Planned && at < plan.order.until && !is_locked;
+        if may_begin && self.keeps_reasons_apart() {
+            self.complete_drains(&plan, at);
+        }
+        let is_whole = plan.step == PlanStep::Planned && !may_begin;
+        let share = self
+            .share_of(&plan)
+            .or_else(|| is_whole.then(|| plan.order.target.clone()));
+        let Some(share) = share else {
             let why = stored_text::PLAN_SUPERSEDED.stored;
             self.end_plan(&plan, why, at, "");
             return Ok(Outcome::Done);
-        }
+        };
         if at >= plan.order.until {
             if plan.step != PlanStep::Planned {
-                self.set_ready(&plan, at, &plan.by)?;
+                self.set_ready(&plan, &share, at, &plan.by)?;
             }
             let why = match plan.step {
                 PlanStep::Planned if plan.waits.is_empty() => stored_text::PLAN_MISSED.stored,
@@ -185,8 +203,7 @@ impl Facts {
             return Ok(Outcome::Done);
         }
         let (order, step) = self.next_step(&plan, at);
-        let done = self
-            .try_change(|next| next.order(&plan.order.target, &order, false, None, at, &plan.by));
+        let done = self.try_change(|next| next.order(&share, &order, false, None, at, &plan.by));
         let change = |p: &mut PlannedMaintenance| match &done {
             Ok(_) => (p.step, p.waits) = (step, String::new()),
             Err(refused) => p.waits = plain(&stored_reason(refused)),
@@ -244,24 +261,63 @@ impl Facts {
         Ok(done)
     }
 
-    fn set_ready(&mut self, plan: &PlannedMaintenance, at: Timestamp, by: &str) -> CommandResult {
+    fn set_ready(
+        &mut self,
+        plan: &PlannedMaintenance,
+        share: &AdminTarget,
+        at: Timestamp,
+        by: &str,
+    ) -> CommandResult {
         let ready = AdminChange {
             reason: reason_of(plan),
             ..AdminChange::default()
         };
-        self.order(&plan.order.target, &ready, true, None, at, by)
+        self.order(share, &ready, true, None, at, by)
     }
 
-    /// Whether the target is still in the state that the plan last set.
-    fn is_as_planned(&self, plan: &PlannedMaintenance) -> bool {
-        let since = match plan.step {
-            PlanStep::Planned => return true,
-            PlanStep::Drains(since) | PlanStep::Out(since) => since,
+    /// The part of its target that a plan may change: what is in service before it begins, and then
+    /// what is still in the state that it has set.
+    fn share_of(&self, plan: &PlannedMaintenance) -> Option<AdminTarget> {
+        let is_its = |record: Option<&AdminRecord>| match plan.step {
+            PlanStep::Planned => record.is_none() || !self.keeps_reasons_apart(),
+            PlanStep::Drains(since) | PlanStep::Out(since) => {
+                record.is_some_and(|r| r.since == since)
+            }
         };
-        let is_it = |record: Option<&AdminRecord>| record.is_some_and(|r| r.since == since);
         match &plan.order.target {
-            AdminTarget::Node(node) => is_it(self.node_admin.get(node)),
-            AdminTarget::Servers(ids) => ids.iter().all(|id| is_it(self.server_admin.get(id))),
+            AdminTarget::Node(node) => {
+                is_its(self.node_admin.get(node)).then_some(AdminTarget::Node(*node))
+            }
+            AdminTarget::Servers(ids) => {
+                let mut share = ids.clone();
+                share.retain(|id| is_its(self.server_admin.get(id)));
+                let is_enough =
+                    share.len() == ids.len() || (self.keeps_reasons_apart() && !share.is_empty());
+                is_enough.then_some(AdminTarget::Servers(share))
+            }
+        }
+    }
+
+    /// Makes a user's drains of the plan's target end in maintenance, so that the target is empty
+    /// when the work begins. They remain that user's.
+    fn complete_drains(&mut self, plan: &PlannedMaintenance, at: Timestamp) {
+        let drain_time = plan.order.from.saturating_since(plan.order.drain);
+        let deadline = plan.order.from.max(at + drain_time);
+        let records: Vec<&mut AdminRecord> = match &plan.order.target {
+            AdminTarget::Node(node) => Vec::from_iter(self.node_admin.get_mut(node)),
+            AdminTarget::Servers(ids) => {
+                let all = self.server_admin.iter_mut();
+                Vec::from_iter(all.filter_map(|(id, record)| ids.contains(id).then_some(record)))
+            }
+        };
+        for record in records {
+            if record.ended.is_some() {
+                record.state = AdminState::Maintenance;
+            } else if record.state == AdminState::Drain {
+                record.sticky = StickyPolicy::Move;
+                record.then = Some(AdminState::Maintenance);
+                record.deadline.get_or_insert(deadline);
+            }
         }
     }
 

@@ -77,6 +77,12 @@ impl Facts {
         self.active_version.0 >= 6
     }
 
+    /// Whether a window changes only what it has taken out itself, and the stricter of two drains
+    /// applies.
+    pub(super) const fn keeps_reasons_apart(&self) -> bool {
+        self.active_version.0 >= 7
+    }
+
     /// Whether the node's drain is meant to empty its machine: in a patch, a maintenance window or a
     /// rolling restart. The VIP then leaves too.
     pub fn is_being_emptied(&self, node: NodeId) -> bool {
@@ -105,8 +111,14 @@ impl Facts {
     pub fn effective_admin(&self, id: ServerId, node: Option<NodeId>) -> AdminRecord {
         let of_server = self.server_admin.get(&id);
         let of_node = node.and_then(|n| self.node_admin.get(&n));
+        let has_ranks = self.keeps_reasons_apart();
+        let strictness = |r: &AdminRecord| {
+            let is_ranked = has_ranks && r.state == AdminState::Drain;
+            let moves = r.sticky == StickyPolicy::Move;
+            (r.state, is_ranked.then_some((r.ended.is_some(), moves)))
+        };
         match (of_server, of_node) {
-            (Some(s), Some(n)) if n.state > s.state => n.clone(),
+            (Some(s), Some(n)) if strictness(n) > strictness(s) => n.clone(),
             (Some(s), _) => s.clone(),
             (None, Some(n)) => n.clone(),
             (None, None) => AdminRecord::default(),

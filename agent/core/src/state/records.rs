@@ -44,6 +44,16 @@ pub struct AdminRecord {
     pub reason: String,
 }
 
+impl AdminRecord {
+    /// Whether this is a drain that ends once its target is empty. As in HAProxy, one that honours
+    /// sticky sessions lasts until a user ends it, unless it has a deadline or a state to follow.
+    pub fn is_running_drain(&self) -> bool {
+        let has_end =
+            self.sticky == StickyPolicy::Move || self.then.is_some() || self.deadline.is_some();
+        self.state == AdminState::Drain && self.ended.is_none() && has_end
+    }
+}
+
 /// The exclusive right to take nodes out of service. It expires if its owner stops renewing it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct MaintenanceLock {

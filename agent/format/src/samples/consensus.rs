@@ -115,6 +115,10 @@ pub(super) fn messages(samples: &mut Samples) -> Result<(), RecordError> {
     if samples.at >= RecordVersion(4) {
         samples.record("local-change", "local-change", (stamped.clone(), 7u64))?;
     }
+    if samples.at >= RecordVersion(7) {
+        let saved = (9u64, vec![(stamped.clone(), 7u64)]);
+        samples.record("local-changes", "local-changes", saved)?;
+    }
     samples.message(
         "append",
         "entries",

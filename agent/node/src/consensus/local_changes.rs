@@ -17,21 +17,29 @@ const INTERVAL: Duration = Duration::from_millis(250);
 const DECISION_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl<R: Runtime> Consensus<R> {
-    /// Applies a command in this node's memory. Only a survivor may do that.
+    /// Applies a command on this node alone. Only a survivor may do that. The change is in effect
+    /// even if the inner result says that it could not be stored.
     ///
     /// # Errors
     /// The command needs a quorum, or is invalid.
-    pub fn change_locally(&self, stamped: &StampedCommand) -> Result<(), LocalRefusal> {
+    pub async fn change_locally(
+        &self,
+        stamped: &StampedCommand,
+    ) -> Result<io::Result<()>, LocalRefusal> {
         self.machine
             .with_local(|local, facts| local.accept(facts, stamped))?;
-        self.machine.publish_local();
         self.machine.on_local_change.notify_one();
-        // The audit log gets no line if the agent stops before quorum returns.
+        // The audit log gets its line only when quorum returns.
         tracing::warn!(by = stamped.by, command = %stamped, "accepted a command without quorum");
-        Ok(())
+        Ok(self.machine.publish_local().await)
     }
 
-    /// Whether a restart would lose a local change.
+    /// A failure of the store is reported by its other users.
+    async fn publish_local(&self) {
+        self.machine.publish_local().await.ok();
+    }
+
+    /// Whether a leader has yet to decide on a local change.
     pub fn has_local_changes(&self) -> bool {
         self.next_local_change().is_some()
     }
@@ -62,7 +70,7 @@ impl<R: Runtime> Consensus<R> {
                     .with_local(|local, facts| local.expire(facts, now))
             {
                 tracing::info!("a maintenance window or an override ended without quorum");
-                self.machine.publish_local();
+                self.publish_local().await;
             }
             // A survivor may still be the leader of an old term, in which it can commit nothing.
             while let Some(leader) = self
@@ -73,7 +81,7 @@ impl<R: Runtime> Consensus<R> {
             {
                 self.machine
                     .with_local(|local, _| local.note_decided(number, decided.index));
-                self.machine.publish_local();
+                self.publish_local().await;
             }
         }
     }

@@ -11,7 +11,7 @@
 use super::convert::RecordConvert;
 use super::types::{Applied, LogId, Membership, Proposal, Runtime, Snapshot, SnapshotMeta, Types};
 use super::versions::Versions;
-use crate::log_store::{LogStore, StoredSnapshot};
+use crate::log_store::{Batch, LogStore, Meta, StoredSnapshot};
 use crate::old_defaults;
 use futures_util::{Stream, TryStreamExt};
 use ha_core::base::sync::lock;
@@ -117,6 +117,10 @@ impl<R: Runtime> StateMachine<R> {
             local: LocalChanges::default(),
             old_defaults: old_defaults::Cache::default(),
         };
+        if let Some(saved) = store.meta(Meta::LocalChanges)? {
+            let saved = ha_format::decode(versions.record_versions(), &saved)?;
+            inner.local = LocalChanges::restore(saved);
+        }
         let mut snapshot_size = 0;
         if let Some(stored) = store.load_snapshot()? {
             snapshot_size = stored.data.len();
@@ -180,12 +184,24 @@ impl<R: Runtime> StateMachine<R> {
         access(&mut inner.local, &inner.state.facts)
     }
 
-    /// Shows the current local changes to the readers.
-    pub(super) fn publish_local(&self) {
-        let mut inner = self.lock();
-        self.publish(&mut inner);
-        // The lock keeps these bindings from replacing those of a later entry.
-        (self.listener)(inner.state.stick.table().clone());
+    /// Shows the current local changes to the readers, and stores them.
+    pub(super) async fn publish_local(&self) -> io::Result<()> {
+        let (done, flushed) = tokio::sync::oneshot::channel();
+        {
+            // The lock keeps these bindings and this record from replacing later ones.
+            let mut inner = self.lock();
+            self.publish(&mut inner);
+            (self.listener)(inner.state.stick.table().clone());
+            let saved =
+                ha_format::encode(self.versions.record_versions().max, &inner.local.to_saved())?;
+            let batch = Batch {
+                meta: vec![(Meta::LocalChanges, saved)],
+                ..Batch::default()
+            };
+            let on_flush = Box::new(move |result| drop(done.send(result)));
+            self.store.write(batch, Some(on_flush))?;
+        }
+        flushed.await.map_err(io::Error::other)?
     }
 
     /// The size of the newest snapshot in bytes, or 0.

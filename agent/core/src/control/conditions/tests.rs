@@ -505,14 +505,32 @@ fn a_backend_without_a_server_is_critical_and_names_a_common_cause() {
     };
     site.health(1, false, timeout(2000));
     site.health(2, false, timeout(2001));
-    assert_eq!(site.found(), [("server-down", Warning); 2]);
+    let down = ("server-down", Warning);
+    assert_eq!(site.found(), [down, down, ("redundancy-lost", Warning)]);
     site.health(3, false, timeout(2002));
     assert_eq!(site.found()[0], ("backend-down", Critical));
     let text = "backend b: no server is available: all servers are checked at 10.0.0.40, and that check fails: connection timed out (L4TOUT)";
     assert_eq!(site.text(ConditionKind::BackendDown).unwrap(), text);
     assert_eq!(site.run(30), NONE, "the state machine has recorded it");
     site.health(3, true, "L4OK");
-    assert_eq!(site.run(30), ["1 backend-up crit"]);
+    assert_eq!(
+        site.run(30),
+        ["1 backend-up crit", "8 redundancy-lost warning"]
+    );
+}
+
+#[test]
+fn the_loss_of_the_last_server_restores_no_redundancy() {
+    let has = |events: &[String], name: &str| events.iter().any(|event| event.contains(name));
+    let mut site = Site::new();
+    site.health(1, false, "refused");
+    site.health(2, false, "refused");
+    assert!(has(&site.run(30), "redundancy-lost"));
+    site.health(3, false, "refused");
+    assert!(!has(&site.run(30), "redundancy-restored"));
+    site.health(2, true, "L4OK");
+    site.health(3, true, "L4OK");
+    assert!(has(&site.run(30), "redundancy-restored"));
 }
 
 #[test]
@@ -686,7 +704,8 @@ fn passive_servers_are_no_warning_while_the_expected_ones_are_up() {
     site.health(3, false, HealthReason::from_text("refused"));
     assert_eq!(site.found(), [("server-down", Notice)]);
     site.health(2, false, HealthReason::from_text("refused"));
-    assert_eq!(site.found(), [("server-down", Warning); 2]);
+    let down = ("server-down", Warning);
+    assert_eq!(site.found(), [down, down, ("redundancy-lost", Warning)]);
 }
 
 #[test]

@@ -387,6 +387,10 @@ impl Tracker {
                 _ => false,
             }),
             ConditionKind::BackendDown => !self.awaits_port_down(now, facts, subject),
+            // A service that loses its last server has not regained a spare.
+            ConditionKind::RedundancyLost => !self.seen.iter().any(|((kind, _), seen)| {
+                *kind == ConditionKind::BackendDown && seen.condition.severity == Severity::Critical
+            }),
             // Without a VIP owner, nobody sees the requests.
             ConditionKind::ServerHung => !is_seen(ConditionKind::VipDown, ""),
             ConditionKind::Connectivity | ConditionKind::Consistency => false,

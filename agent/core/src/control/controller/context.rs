@@ -268,20 +268,4 @@ impl<'a> Context<'a> {
             .map_or(now, |sent| sent.max(now));
         holding.until > now + change.timers.shortest_grant
     }
-
-    /// Whether `node` is this node or grants the lease. The last grant of a restarted node expires
-    /// before the node grants again, so nothing may rely on it.
-    pub fn is_reachable(&self, now: Instant, node: NodeId) -> bool {
-        node == self.settings.me || self.has_recent_grant(now, node) && !self.has_just_started(node)
-    }
-
-    /// Whether `node` acknowledged a `Lease` sent within the failover timeout.
-    pub fn has_recent_grant(&self, now: Instant, node: NodeId) -> bool {
-        node == self.settings.me
-            || self
-                .term
-                .grants
-                .heard(node)
-                .is_some_and(|at| now.saturating_since(at) < self.settings.failover_timeout)
-    }
 }

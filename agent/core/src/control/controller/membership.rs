@@ -6,6 +6,7 @@ pub mod check_quorum;
 pub mod first_turn;
 pub mod links;
 pub mod possible_owners;
+pub mod standing;
 pub mod timing;
 pub mod upgrade;
 pub mod voters;

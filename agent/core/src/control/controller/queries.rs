@@ -427,6 +427,13 @@ impl Controller {
         vip_watch::is_unused_in_range(&context_of!(self), at)
     }
 
+    /// How far this node can count on each member. Empty unless it leads.
+    pub fn standings(&self, now: Instant) -> BTreeMap<NodeId, super::Standing> {
+        let cx = context_of!(self);
+        let members = cx.facts.members.keys().filter(|_| cx.leads());
+        members.map(|n| (*n, cx.standing(now, *n))).collect()
+    }
+
     /// The fault tolerance if the `reverted` nodes count as failed.
     pub fn fault_tolerance_without(
         &self,

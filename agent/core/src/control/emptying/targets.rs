@@ -21,8 +21,9 @@ pub struct Emptied {
 /// What is being emptied.
 #[derive(Clone, Debug, Default)]
 pub struct Targets {
-    /// The targets of a patch, a window or a rolling restart, and since when this node knows them.
+    /// The servers of a drain that moves their clients, and since when this node knows that.
     drained_servers: BTreeMap<ServerId, Instant>,
+    /// The nodes of a patch, a window or a rolling restart, which the VIP leaves too.
     drained_nodes: BTreeMap<NodeId, Instant>,
     /// The servers of the machines that shut down.
     restarting: BTreeSet<ServerId>,
@@ -36,23 +37,17 @@ impl Targets {
             return;
         }
         // A drain that honours sticky sessions keeps its clients, and ends only without any session.
-        let empties = |record: &AdminRecord| {
-            facts.is_emptying(record)
-                && record.sticky == StickyPolicy::Move
-                && record.ended.is_none()
-        };
-        for (node, _) in facts
-            .node_admin
-            .iter()
-            .filter(|(_, record)| empties(record))
-        {
-            let since = before.drained_nodes.get(node).unwrap_or(&now);
-            self.drained_nodes.insert(*node, *since);
+        let empties =
+            |record: &AdminRecord| record.is_running_drain() && record.sticky == StickyPolicy::Move;
+        for (node, record) in &facts.node_admin {
+            if empties(record) && facts.is_emptying(record) {
+                let since = before.drained_nodes.get(node).unwrap_or(&now);
+                self.drained_nodes.insert(*node, *since);
+            }
         }
         for place in placement::all(facts) {
-            let is_on_target = place
-                .node_id()
-                .is_some_and(|n| self.drained_nodes.contains_key(&n));
+            let of_node = place.node_id().and_then(|n| facts.node_admin.get(&n));
+            let is_on_target = of_node.is_some_and(empties);
             if is_on_target || facts.server_admin.get(&place.id).is_some_and(empties) {
                 let since = before.drained_servers.get(&place.id).unwrap_or(&now);
                 self.drained_servers.insert(place.id, *since);

@@ -274,7 +274,11 @@ fn an_alert_ends_although_its_events_have_expired() {
     paged.run(20);
     assert_eq!(
         paged.received.concat(),
-        ["+server-down/b/s2", "+server-down/b/s3"]
+        [
+            "+server-down/b/s2",
+            "+server-down/b/s3",
+            "+redundancy-lost/"
+        ]
     );
     paged.is_receiver_down = true;
     paged.health("b", [2], true);

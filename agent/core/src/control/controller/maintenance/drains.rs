@@ -201,13 +201,12 @@ impl Drains {
     }
 }
 
-/// How a drain has ended, if it has. As in HAProxy, a drain with no deadline
-/// and no follow-up state lasts until a user ends it, and sticky clients may keep connecting.
+/// How a drain has ended, if it has.
 fn ended(record: &AdminRecord, is_empty: bool, age: Duration) -> Option<DrainEnd> {
-    if record.state != AdminState::Drain || record.ended.is_some() || age < DRAIN_MIN {
+    if !record.is_running_drain() || age < DRAIN_MIN {
         return None;
     }
-    if is_empty && (record.then.is_some() || record.deadline.is_some()) {
+    if is_empty {
         return Some(DrainEnd::Empty);
     }
     record

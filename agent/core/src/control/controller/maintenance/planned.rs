@@ -66,6 +66,7 @@ pub fn must_drain(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::base::id::ServerId;
     use crate::model::AdminState;
     use crate::state::command::AdminTarget;
     use crate::state::{ClusterState, MaintenancePlan};
@@ -271,6 +272,60 @@ mod tests {
         night.set(8.5, 2, AdminState::Maintenance);
         night.pass(8.5, 12.0);
         assert_eq!(night.seen.last(), Some(&(8.0, AdminState::Maintenance)));
+    }
+
+    #[test]
+    fn a_window_returns_nothing_that_a_user_has_taken_out() {
+        for (state, hour) in [
+            (AdminState::Maintenance, 1.0),
+            (AdminState::Drain, 1.0),
+            (AdminState::Maintenance, 1.75),
+            (AdminState::Maintenance, 3.0),
+        ] {
+            let mut night = Night::new();
+            night.plan(0.0, 2.0, 4.0);
+            night.pass(0.0, hour);
+            night.set(hour, 2, state);
+            night.pass(hour, 5.0);
+            let record = &night.state.facts.node_admin[&node(2)];
+            assert_eq!(record.since, stamp(hour), "it is still the user's");
+            assert_eq!(record.then.unwrap_or(state), AdminState::Maintenance);
+            assert!(night.state.facts.planned.is_empty());
+        }
+    }
+
+    #[test]
+    fn a_window_of_several_servers_returns_only_its_own() {
+        let servers =
+            |ids: &[u32]| AdminTarget::Servers(ids.iter().copied().map(ServerId).collect());
+        for hour in [1.0, 3.0] {
+            let mut night = Night::new();
+            let order = MaintenancePlan {
+                target: servers(&[1, 2]),
+                drain: stamp(1.5),
+                from: stamp(2.0),
+                until: stamp(4.0),
+                reason: String::new(),
+            };
+            apply_at(&mut night.state, stamp(0.0), Command::Plan(order));
+            night.pass(0.0, hour);
+            let by_hand = set_admin(servers(&[1]), AdminState::Maintenance, false);
+            apply_at(&mut night.state, stamp(hour), by_hand);
+            night.pass(hour, 3.5);
+            assert!(night.state.facts.in_maintenance(ServerId(2)));
+            night.pass(3.5, 5.0);
+            let out = Vec::from_iter(night.state.facts.server_admin.keys().copied());
+            assert_eq!(out, [ServerId(1)], "taken out at {hour}");
+        }
+    }
+
+    #[test]
+    fn a_return_ends_a_running_window_at_once() {
+        let mut night = Night::new();
+        night.plan(0.0, 2.0, 4.0);
+        night.pass(0.0, 3.0);
+        night.set(3.0, 2, AdminState::Ready);
+        assert!(night.state.facts.planned.is_empty());
     }
 
     #[test]

@@ -138,7 +138,7 @@ impl Voters {
         if cx.raft.applied_term != cx.raft.term || cx.holds_longer_lease(now) {
             return;
         }
-        let is_in_step = |n| cx.is_reachable(now, n) && cx.is_caught_up(n);
+        let is_in_step = |n| cx.standing(now, n).can_commit();
         let with_owner = possible_owners::voters_with_an_owner(cx, now, current, is_in_step);
         let Some((to, why)) = with_owner.or_else(|| self.better_voters(cx, now, current)) else {
             return;
@@ -171,7 +171,7 @@ impl Voters {
             .learners
             .iter()
             .copied()
-            .filter(|n| cx.is_reachable(now, *n) && cx.is_caught_up(*n))
+            .filter(|n| cx.standing(now, *n).can_commit())
             .collect();
         let unsteady = self.steady_since.keys().filter(|n| !steady.contains(n));
         self.returning.extend(unsteady.copied());
@@ -223,7 +223,7 @@ impl Voters {
         let live: BTreeSet<NodeId> = current
             .iter()
             .copied()
-            .filter(|n| cx.is_reachable(now, *n) && cx.is_caught_up(*n))
+            .filter(|n| cx.standing(now, *n).can_commit())
             .collect();
         let current_score = ToleranceScore::of(current.len(), live.len())?;
         let is_urgent = absence::must_shrink(cx, now, cx.own.is_stopping);
@@ -342,10 +342,9 @@ pub fn fault_tolerance_without(
         let live: BTreeSet<NodeId> = set
             .iter()
             .copied()
-            .filter(|n| cx.has_recent_grant(now, *n) && !reverted.contains(n))
+            .filter(|n| cx.standing(now, *n).counts_for_lease() && !reverted.contains(n))
             .collect();
-        // These nodes still count for the lease, but take no part in an election.
-        let cannot_vote = |n: &&NodeId| cx.cannot_write(**n) || cx.has_just_started(**n);
+        let cannot_vote = |n: &&NodeId| !cx.standing(now, **n).can_vote();
         let without_vote = live.iter().filter(cannot_vote).count();
         let deaths = ToleranceScore::of(set.len(), live.len())?
             .deaths
@@ -392,9 +391,9 @@ pub fn may_change_to(
         let missing: Vec<NodeId> = set
             .iter()
             .copied()
-            .filter(|n| {
-                let lacks = behind == LagPolicy::IsMissing && !cx.is_caught_up(*n);
-                lacks || cx.cannot_write(*n) || !cx.is_reachable(now, *n)
+            .filter(|n| match behind {
+                LagPolicy::IsMissing => !cx.standing(now, *n).can_commit(),
+                LagPolicy::IsForgiven => !cx.standing(now, *n).can_vote(),
             })
             .collect();
         if (set.len() - missing.len()) * 2 <= set.len() {
@@ -437,7 +436,10 @@ pub fn failed_nodes(cx: &Context<'_>) -> BTreeSet<NodeId> {
             !set.contains(*one) || many > set.len() / 2
         })
     };
-    let silent = unreachable.iter().filter(|n| !cx.has_just_started(**n));
+    let now = cx.newest_lease();
+    let silent = unreachable
+        .iter()
+        .filter(|n| !cx.standing(now, **n).is_starting());
     silent.filter(is_gone).copied().collect()
 }
 

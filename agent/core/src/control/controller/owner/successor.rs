@@ -170,6 +170,5 @@ pub fn can_receive_vote(cx: &Context<'_>, now: Instant, node: NodeId) -> bool {
     cx.is_only_voter()
         && cx.raft.learners.contains(&node)
         && cx.facts.members.contains_key(&node)
-        && cx.is_reachable(now, node)
-        && cx.is_caught_up(node)
+        && cx.standing(now, node).can_commit()
 }
