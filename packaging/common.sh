@@ -18,6 +18,7 @@ install -D -m 644 -t "$tree/usr/lib/systemd/system" "$here/ha-agent.service" "$h
 install -D -m 644 "$here/ha-agent.sysusers" "$tree/usr/lib/sysusers.d/ha-agent.conf"
 install -D -m 644 "$here/ha-agent.needrestart" "$tree/etc/needrestart/conf.d/ha-agent.conf"
 install -m 644 "$here"/examples/*.toml "$tree/usr/share/doc/ha-agent/examples/"
+install -D -m 644 -t "$tree/usr/share/ha-agent" "$root/proto/control.proto"
 install -D -m 644 -t "$tree/usr/share/ha-agent/prometheus" "$here/prometheus/ha-agent.rules.yml"
 install_manual "$tree/usr/share/doc/ha-agent"
 cat "$root/LICENSE-MIT" "$root/LICENSE-APACHE" >"$tree/usr/share/doc/ha-agent/copyright"

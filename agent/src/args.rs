@@ -363,7 +363,6 @@ pub struct RecoverArgs {
 #[derive(clap::Args)]
 pub struct RejoinArgs {
     /// Rejoin although agent.toml lacks labels that the node had. This removes their servers.
-    /// Without a terminal, this is the default, with a warning.
     #[arg(long)]
     pub drop_labels: bool,
     /// The `listen` address (HOST:PORT) of any running member.

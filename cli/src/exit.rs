@@ -13,7 +13,7 @@ pub enum Exit {
     Unexpected = 1,
     /// Invalid arguments, or an unreadable input file.
     Usage = 2,
-    /// A drain closed sessions at its deadline, or `--wait` timed out.
+    /// A drain closed sessions at its deadline, `--wait` timed out, or a drill skipped a step.
     Deadline = 3,
     /// The cluster refused, for example to drain the last usable server.
     Refused = 4,
@@ -54,13 +54,13 @@ Exit codes:
   0  success
   1  unexpected error, or a failed check (demo, drill, audit verify, service status)
   2  usage error: invalid arguments, unreadable file, or no local agent and no --context
-  3  timeout: a drain closed sessions at its deadline, or --wait expired
+  3  incomplete: a drain cut sessions at its deadline, --wait expired, or a drill skipped a step
   4  refused by the cluster, for example draining the last usable server
   5  cancelled: Ctrl-C, a declined confirmation, or a cancelled drain or rebalancing
   6  no agent reachable
   7  not found: target, client or version
   8  invalid configuration (apply, diff), or one that cannot be fully converted (import)
-  9  no quorum: nothing was changed, and any data shown may be stale
+  9  no quorum, or no answer from the leader: nothing was changed, and any data shown may be stale
 `status --check` uses monitoring plugin codes instead: 0 OK, 1 WARNING, 2 CRITICAL, 3 UNKNOWN.";
 
 impl From<Exit> for ExitCode {

@@ -61,7 +61,7 @@ groups:
           description: Run `ha-cli status` for the cause and the next step.
 
       - alert: HaAgentWarnings
-        expr: max by (job) (ha_agent_health_state == 1) unless on (job) ha_agent_condition{severity="warning"}
+        expr: max by (job) (ha_agent_health_state == 1 or ha_agent_health_state == 3) unless on (job) ha_agent_condition{severity="warning"}
         for: 5m
         labels: { severity: warning }
         annotations:

@@ -29,7 +29,7 @@ pub use direct::open_sessions;
 pub use endpoints::{ListForm, listed, unsigned};
 pub use joining::{JoinProgress, JoinStage};
 pub use last_use::{LastUse, last_uses};
-pub use machine::{Machine, MachinePhase};
+pub use machine::Machine;
 pub use node_state::{AdminMode, NodeState};
 pub use plugin::{HANDOVER_POLL, HANDOVER_WAIT, plugin_line, said};
 /// Encodes and decodes messages.

@@ -75,7 +75,9 @@ fn performance_data(status: &StatusReply) -> [(&'static str, u64, Option<u64>); 
         .filter(|n| n.state().is_reachable())
         .count();
     let applications = status.applications().map(|(_, a)| a.is_up());
-    let are_up = Vec::from_iter(status.servers.iter().map(|s| s.is_up()).chain(applications));
+    let servers = status.servers.iter();
+    let servers = servers.map(|s| s.usable.unwrap_or_else(|| s.is_up()));
+    let are_up = Vec::from_iter(servers.chain(applications));
     let servers = are_up.iter().filter(|is_up| **is_up).count();
     let tolerance = status.endures.as_ref().map_or(0, |e| e.deaths);
     [

@@ -56,8 +56,8 @@ impl StatusReply {
         let mut problems = self.problems.clone();
         let verdict = Verdict::without_conditions(self);
         let severity = match verdict.service {
-            Service::Well | Service::Degraded => "warning",
-            Service::None | Service::CutOff | Service::Unknown => "crit",
+            Service::Well | Service::Degraded | Service::Unknown => "warning",
+            Service::None | Service::CutOff => "crit",
         };
         if problems.iter().all(|p| p.severity != severity) {
             let finding = |text| {

@@ -225,7 +225,7 @@ impl ServerStatus {
 
     /// Whether the server stays out when its machine returns: a user took it out or forced it down,
     /// or it tracks a server that is out of service.
-    pub(crate) fn is_held_out(&self) -> bool {
+    pub fn is_held_out(&self) -> bool {
         let state = self.state();
         self.own_admin().is_out()
             || matches!(

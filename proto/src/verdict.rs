@@ -21,7 +21,7 @@ pub enum Service {
     None,
     /// The responding agent has no quorum: the service is down, or only this node is isolated.
     CutOff,
-    /// No agent is reachable.
+    /// No agent is reachable, or the responding one cannot ask the VIP owner about the servers.
     Unknown,
 }
 
@@ -81,8 +81,8 @@ fn evaluate(status: &StatusReply) -> (Service, Vec<Finding>) {
         return (Service::CutOff, vec![quorum_loss()]);
     }
     if status.is_stale() {
-        // Only the survivor knows the state of the servers.
-        return (Service::Degraded, vec![quorum_loss()]);
+        // Only the VIP owner knows the state of the servers.
+        return (Service::Unknown, vec![quorum_loss()]);
     }
     let mut no_service = outages(status);
     if !no_service.is_empty() {

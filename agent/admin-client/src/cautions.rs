@@ -24,10 +24,3 @@ pub fn slow_disks(status: &StatusReply) -> Option<String> {
         format!("the move can leave the virtual IP down for several seconds, because disk writes are slow on {names}. A running backup can cause that")
     })
 }
-
-/// Why a drain or maintenance does not keep clients away from `target`.
-pub fn before_drain(status: &StatusReply, target: &str) -> Option<String> {
-    status.virtual_ips.is_empty().then(|| {
-        format!("{target} may still get clients: this cluster has no virtual IP, so it carries none of the traffic of {target} and cannot count or stop its sessions. Also take {target} out of the load balancer or DNS name that sends it clients")
-    })
-}

@@ -1,4 +1,4 @@
-//! The failover drill, the support bundle, the availability report, and the names and states that
+//! The maintenance operation, the failover drill, the support bundle, the availability report, and the names and states that
 //! users read. `ha-cli` and the web UI both run this code, each with its own client of the Control API.
 
 #![forbid(unsafe_code)]
@@ -14,11 +14,12 @@ pub mod cautions;
 pub mod csv;
 pub mod drill;
 pub mod health;
+pub mod maintenance;
 pub mod names;
 pub mod redundancy;
 pub mod schedule;
 pub mod states;
-pub mod turns;
+pub mod verdict;
 pub mod vip_moves;
 
 pub use call_error::CallError;

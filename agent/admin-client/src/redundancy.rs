@@ -1,46 +1,8 @@
 //! What the loss of servers means for clients. This is only advice: the agent's guards decide.
 
-use crate::states::{backends, enforced_usability, is_node_lost, servers_by_backend, usability};
-use ha_proto::control::{Endurance, ServerStatus, StatusReply};
-use ha_proto::{AdminMode, Machine, ServerDetail};
-use std::collections::{BTreeMap, BTreeSet};
-
-/// The number of backends without a spare that the fault tolerance names.
-const WEAK_BACKENDS_MAX: usize = 3;
-
-/// The fault tolerance that users read. JSON and the metrics have that of the VIP alone.
-#[derive(Debug)]
-pub struct FaultTolerance {
-    /// How many nodes can fail before the virtual IP or a service's last server is lost.
-    pub nodes: u64,
-    /// A clause for each backend that has no spare server.
-    pub weaknesses: Vec<String>,
-}
-
-impl FaultTolerance {
-    pub fn of(status: &StatusReply, vip: &Endurance) -> FaultTolerance {
-        let services = serving_nodes(status);
-        let spares = services
-            .values()
-            .map(|nodes| nodes.len().saturating_sub(1) as u64);
-        let mut weaknesses = Vec::new();
-        for (backend, nodes) in services.iter().filter(|(_, nodes)| nodes.len() < 2) {
-            let name = status.backend_name(backend);
-            weaknesses.push(match nodes.first() {
-                Some(node) => format!("only {node} has a usable server of {name}"),
-                None => format!("{name} has no usable server"),
-            });
-        }
-        if weaknesses.len() > WEAK_BACKENDS_MAX {
-            let others = weaknesses.split_off(WEAK_BACKENDS_MAX);
-            weaknesses.push(format!("and {} more", others.len()));
-        }
-        FaultTolerance {
-            nodes: spares.fold(u64::from(vip.deaths), u64::min),
-            weaknesses,
-        }
-    }
-}
+use crate::states::{backends, enforced_usability, is_node_lost};
+use ha_proto::control::{ServerStatus, StatusReply};
+use ha_proto::{AdminMode, ServerDetail};
 
 /// Where a backend's new clients go without some of its servers.
 #[derive(Debug)]
@@ -95,30 +57,4 @@ fn is_spare(status: &StatusReply, server: &ServerStatus) -> bool {
         && server.admin() == AdminMode::Ready
         && server.weight > 0
         && !is_node_lost(status, server)
-}
-
-/// The nodes with a usable or spare server, for the backend or group of each service. It omits one
-/// that has no servers yet, or such a server on a machine that is no node.
-fn serving_nodes(status: &StatusReply) -> BTreeMap<&str, BTreeSet<&str>> {
-    let mut node_of = BTreeMap::new();
-    for node in &status.nodes {
-        if let Some(machine) = Machine::find(status, &node.name) {
-            node_of.extend(machine.servers.iter().map(|s| (s.id, node.name.as_str())));
-        }
-    }
-    let by_backend = servers_by_backend(status);
-    let services = status.frontends.iter().filter_map(|frontend| {
-        let mut servers = backends(status, frontend)
-            .into_iter()
-            .filter_map(|name| by_backend.get(name))
-            .flatten()
-            .peekable();
-        servers.peek()?;
-        let nodes: Option<BTreeSet<&str>> = servers
-            .filter(|s| usability(s).works() || is_spare(status, s))
-            .map(|s| node_of.get(&s.id).copied())
-            .collect();
-        Some((frontend.backend.as_str(), nodes?))
-    });
-    services.collect()
 }

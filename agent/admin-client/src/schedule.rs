@@ -2,6 +2,7 @@
 
 use ha_proto::Machine;
 use ha_proto::control::{PlannedMaintenance, StatusReply};
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
 /// The name of the machine that a window concerns.
@@ -11,10 +12,11 @@ fn machine_of(status: &StatusReply, window: &PlannedMaintenance) -> Option<Strin
     Some(Machine::find(status, first)?.name)
 }
 
-/// The windows of a machine and of its servers, earliest first.
-pub fn windows_of<'a>(status: &'a StatusReply, machine: &str) -> Vec<&'a PlannedMaintenance> {
+/// The windows of the machine of `target` and of its servers, earliest first.
+pub fn windows_of<'a>(status: &'a StatusReply, target: &str) -> Vec<&'a PlannedMaintenance> {
+    let machine = LazyCell::new(|| Machine::find(status, target).map(|machine| machine.name));
     let all = status.planned.iter();
-    all.filter(|w| machine_of(status, w).as_deref() == Some(machine))
+    all.filter(|w| machine.is_some() && machine_of(status, w) == *machine)
         .collect()
 }
 

@@ -1,10 +1,13 @@
 //! The states of services, servers and nodes in plain words.
 
-use crate::names::Names;
 use ha_core::base::units::span;
+use ha_core::control::conditions::ConditionKind;
 use ha_core::model::check::HealthReason;
 use ha_core::routing::usability::Usability;
-use ha_proto::control::{ApplicationStatus, FrontendStatus, NodeStatus, ServerStatus, StatusReply};
+use ha_proto::control::{
+    ApplicationStatus, Condition, FailedService, FrontendStatus, NodeStatus, Offer, ServerStatus,
+    Spread, StatusReply,
+};
 use ha_proto::{AdminMode, Machine, NodeState, ServerDetail, ServerMode, ServerState};
 use std::collections::BTreeMap;
 
@@ -56,6 +59,32 @@ pub fn servers_by_backend(status: &StatusReply) -> BTreeMap<&str, Vec<&ServerSta
 
 pub fn has_condition(status: &StatusReply, kind: &str) -> bool {
     status.conditions.iter().any(|c| c.kind == kind)
+}
+
+/// Whether a server or a node has failed, or the cluster lacks its quorum. A rebalancing would stop,
+/// or be refused.
+pub fn has_fault(status: &StatusReply) -> bool {
+    use ConditionKind::{NodeDown, ServerDown, ServerHung};
+    let failures = [NodeDown, ServerDown, ServerHung].map(ConditionKind::word);
+    let is_fault = |c: &Condition| {
+        c.severity == "crit" || (c.severity == "warning" && failures.contains(&c.kind.as_str()))
+    };
+    !status.cut_off.is_empty() || status.conditions.iter().any(is_fault)
+}
+
+/// The actions of a node that restart its failed service.
+pub fn restarts_of<'a>(
+    offers: &'a [Offer],
+    failed: &FailedService,
+) -> impl Iterator<Item = &'a Offer> {
+    let names_port = |offer: &&Offer| offer.ports.iter().any(|port| failed.ports.contains(port));
+    offers.iter().filter(names_port)
+}
+
+/// The devices that are worth rebalancing now.
+pub fn spread_to_offer(status: &StatusReply) -> Option<&Spread> {
+    let uneven = status.spreads.iter().find(|s| s.deserves_offer());
+    uneven.filter(|_| !has_fault(status))
 }
 
 pub fn of_virtual_ips(status: &StatusReply) -> Label {
@@ -236,12 +265,6 @@ pub fn application_note(application: &ApplicationStatus) -> &str {
         Some((words, code)) if is_check_code(code) => words,
         _ => detail,
     }
-}
-
-/// The progress of a patch: `node-1 is waiting for Phoenix on node-1 (warming up)`.
-pub fn of_machine(status: &StatusReply, machine: &Machine<'_>) -> String {
-    let sentence = machine.describe_with(|server| of_awaited(status, server));
-    Names::of(status).in_text(&sentence)
 }
 
 /// The state of a server that a command waits for, as a part of a sentence.

@@ -13,19 +13,21 @@ use crate::context::{Context, Destination};
 use crate::error::{RequestError, rejection_error};
 use crate::trust::message_reply;
 use crate::validate::{fits, optional, reason_fits, target};
-use ha_core::base::id::ServerId;
+use ha_core::base::id::{NodeId, ServerId};
 use ha_core::base::time::Timestamp;
 use ha_core::control::controller::Controller;
 use ha_core::model::{AdminState, StickyPolicy};
 use ha_core::routing::guard;
+use ha_core::routing::usability::Usability;
+use ha_core::routing::view::Routes;
 use ha_core::state::command::{
     AdminChange, AdminTarget, Command, HealthOverride, Outcome, Rejection,
 };
 use ha_core::state::overlay::Overlay;
 use ha_core::state::stored_text::reword;
 use ha_core::state::{
-    Facts, MaintenancePlan, PLAN_DURATION_MAX, PLAN_PAST_MAX, PlanStep, PlannedMaintenance, Weight,
-    placement,
+    ClusterState, Facts, MaintenancePlan, PLAN_DURATION_MAX, PLAN_PAST_MAX, PlanStep,
+    PlannedMaintenance, Weight, placement,
 };
 use ha_node::shutdown::Preparation;
 use ha_os::service::JOBS_WAIT;
@@ -48,70 +50,124 @@ pub(crate) async fn set_state(
     to: Destination,
 ) -> Result<pb::SetStateReply, RequestError> {
     let facts = cx.consensus.facts();
-    reason_fits(&r.reason)?;
-    fits("lock", &r.lock, LOCK_WORDS_MAX)?;
-    let (mut target, mut expect) = (target(&facts, &r.target)?, r.expect_order);
-    if r.state == "drain" && r.target.parse::<std::net::IpAddr>().is_ok() {
-        let rest = without_maintenance(&facts, &target);
-        if expect == Some(facts.order_of(&target)) {
-            expect = Some(facts.order_of(&rest));
-        }
-        target = rest;
-    }
-    let order = AdminChange {
-        state: admin_state(&r.state)?,
-        sticky: match r.sticky.as_str() {
-            "" | "honour" => StickyPolicy::Honour,
-            "move" => StickyPolicy::Move,
-            other => {
-                return Err(RequestError::invalid_argument(format!(
-                    "invalid sticky policy {other:?}: use honour or move"
-                )));
-            }
-        },
-        deadline: (r.deadline_ms > 0)
-            .then(|| cx.env.clock.wall() + Duration::from_millis(r.deadline_ms)),
-        then: optional(&r.then, admin_state)?,
-        reason: r.reason,
-        lock: r.lock,
-    };
+    let change = StateChange::parse(cx, &r)?;
+    let target = change.target.clone();
     let began = cx.env.clock.wall();
     if let Some(before) = cx.earlier_result(began, r.asked.as_ref()) {
         return Ok(state_reply(cx, &target, &before?));
     }
-    let takes_out = order.state != AdminState::Ready;
-    let is_guarded = to == Destination::RaftLog && takes_out && !r.force;
-    if is_guarded {
-        guard_last_server(cx, &target, Some(&order.lock)).await?;
+    if to == Destination::RaftLog {
+        change.guard(cx, r.yes).await?;
     }
-    if is_guarded && !r.yes {
-        // A working server remains, so one failed check of another must not stop a script.
-        let mut overlay = cx.overlay().await;
-        overlay.failing.clone_from(&overlay.findings.stopped);
-        let known = guard::with_failures(&facts, &overlay);
-        let known = known.as_ref().map_or(&*facts, |known| &known.facts);
-        let checks = cx.ask_per_server(Controller::check_report).await;
-        let is_unanswered = |id: ServerId| checks.get(&id).is_some_and(|c| c.is_unanswered);
-        let short = known.shortages(&target, &order, began, is_unanswered);
-        if !short.is_empty() {
-            let short: Vec<String> = short.iter().map(ToString::to_string).collect();
-            return Err(RequestError::confirm(short.join("; ")));
-        }
-    }
-    let command = Command::SetAdmin {
-        target: target.clone(),
-        order,
-        force: r.force,
-        expect,
-    };
+    let command = change.into_command();
     let outcome = cx
         .submit(to, began, &r.by, r.asked.as_ref(), command)
         .await?;
     let mut reply = state_reply(cx, &target, &outcome);
-    if to == Destination::Memory {
+    if to == Destination::Survivor {
         (reply.in_memory, reply.began_ms, reply.order) = (true, began.0, facts.order_of(&target));
     }
     Ok(reply)
+}
+
+/// Fails as [`set_state`] would on the leader, but changes nothing.
+pub(crate) async fn check_state(cx: &Context, r: &pb::SetStateRequest) -> Result<(), RequestError> {
+    let change = StateChange::parse(cx, r)?;
+    change.guard(cx, r.yes).await?;
+    let mut copy = ClusterState {
+        facts: cx.consensus.facts(),
+        ..ClusterState::default()
+    };
+    let result = copy.apply(&change.into_command().stamp(cx.env.clock.wall(), ""));
+    result.map(drop).map_err(|why| rejection_error(&why))
+}
+
+/// A valid [`pb::SetStateRequest`].
+struct StateChange {
+    target: AdminTarget,
+    order: AdminChange,
+    force: bool,
+    expect: Option<u64>,
+}
+
+impl StateChange {
+    fn parse(cx: &Context, r: &pb::SetStateRequest) -> Result<StateChange, RequestError> {
+        let facts = cx.consensus.facts();
+        reason_fits(&r.reason)?;
+        fits("lock", &r.lock, LOCK_WORDS_MAX)?;
+        let mut target = target(&facts, &r.target)?;
+        let mut expect = r.expect_order;
+        if r.state == "drain" && r.target.parse::<std::net::IpAddr>().is_ok() {
+            let rest = without_maintenance(&facts, &target);
+            if expect == Some(facts.order_of(&target)) {
+                expect = Some(facts.order_of(&rest));
+            }
+            target = rest;
+        }
+        let order = AdminChange {
+            state: admin_state(&r.state)?,
+            sticky: match r.sticky.as_str() {
+                "" | "honour" => StickyPolicy::Honour,
+                "move" => StickyPolicy::Move,
+                other => {
+                    return Err(RequestError::invalid_argument(format!(
+                        "invalid sticky policy {other:?}: use honour or move"
+                    )));
+                }
+            },
+            deadline: (r.deadline_ms > 0)
+                .then(|| cx.env.clock.wall() + Duration::from_millis(r.deadline_ms)),
+            then: optional(&r.then, admin_state)?,
+            reason: r.reason.clone(),
+            lock: r.lock.clone(),
+        };
+        Ok(StateChange {
+            target,
+            order,
+            force: r.force,
+            expect,
+        })
+    }
+
+    /// Refuses by what only the leader knows. `apply` has the other guards.
+    async fn guard(&self, cx: &Context, is_confirmed: bool) -> Result<(), RequestError> {
+        if self.order.state == AdminState::Ready || self.force {
+            return Ok(());
+        }
+        guard_last_server(cx, &self.target, Some(&self.order.lock)).await?;
+        if is_confirmed {
+            return Ok(());
+        }
+        // A working server remains, so one failed check of another must not stop a script.
+        let mut overlay = cx.overlay().await;
+        overlay.failing.clone_from(&overlay.findings.stopped);
+        overlay.findings.failing_beside_restart.clear();
+        let facts = cx.consensus.facts();
+        let known = guard::with_failures(&facts, &overlay);
+        let known = known.as_ref().map_or(&*facts, |known| &known.facts);
+        let checks = cx.ask_per_server(Controller::check_report).await;
+        let is_unanswered = |id: ServerId| checks.get(&id).is_some_and(|c| c.is_unanswered);
+        let short = known.shortages(
+            &self.target,
+            &self.order,
+            cx.env.clock.wall(),
+            is_unanswered,
+        );
+        if short.is_empty() {
+            return Ok(());
+        }
+        let short: Vec<String> = short.iter().map(ToString::to_string).collect();
+        Err(RequestError::confirm(short.join("; ")))
+    }
+
+    fn into_command(self) -> Command {
+        Command::SetAdmin {
+            target: self.target,
+            order: self.order,
+            force: self.force,
+            expect: self.expect,
+        }
+    }
 }
 
 /// Refuses to take out the last server that works. A request that must also wait for its turn has a
@@ -335,13 +391,26 @@ pub(crate) async fn adjust(
         Some(What::RunAction(_)) => {
             let node = cx.find_member(&r.target)?;
             let earlier = cx.earlier_result(cx.env.clock.wall(), r.asked.as_ref());
+            let mut r = r;
             if r.interrupts && !r.force && earlier.is_none() {
                 guard_last_server(cx, &AdminTarget::Node(node.id), Some(&r.lock)).await?;
+                r.force = is_repair(cx, node.id, &r.lock).await;
             }
             adjust_other(cx, &r, manual_run_command(&r, node.id)?).await
         }
         _ => adjust_servers(cx, r, to).await,
     }
+}
+
+/// Whether a restart on `node` is refused only because another node is out, although a server of
+/// `node` has failed. The restart leaves the quorum alone, and the wait would prolong the fault.
+async fn is_repair(cx: &Context, node: NodeId, lock: &str) -> bool {
+    let facts = cx.consensus.facts();
+    let turn = facts.check_turn(&AdminTarget::Node(node), lock, cx.env.clock.wall());
+    let usabilities = Routes::from_facts(&facts, &cx.overlay().await).usabilities();
+    let mut own = placement::on_node(&facts, node).filter_map(|place| usabilities.get(&place.id));
+    matches!(turn, Err(Rejection::OtherNodeOut { .. }))
+        && own.any(|usability| usability.fails() || *usability == Usability::Down)
 }
 
 /// Proposes an adjustment that concerns a hook, an incident or an action.
@@ -375,7 +444,7 @@ async fn adjust_servers(
             .servers_of(&AdminTarget::Servers(servers.clone()))
             .unwrap_or_default(),
         incident: 0,
-        in_memory: to == Destination::Memory,
+        in_memory: to == Destination::Survivor,
     };
     if let Some(before) = cx.earlier_result(began, r.asked.as_ref()) {
         return before.map(|_| reply());

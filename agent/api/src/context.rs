@@ -41,7 +41,7 @@ pub(crate) const BY_MAX: usize = 512;
 pub(crate) enum Destination {
     RaftLog,
     /// This node is a survivor, and the caller is its local administrator.
-    Memory,
+    Survivor,
 }
 
 /// What every handler and background task needs: this node, and its access to the cluster.
@@ -141,8 +141,13 @@ impl Context {
             return self.propose_at(at, by, asked, command).await;
         }
         fits("`by`", by, BY_MAX)?;
-        match self.consensus.change_locally(&command.stamp(at, by)) {
-            Ok(()) => Ok(Outcome::Done),
+        let is_note = matches!(command, Command::Note { .. });
+        match self.consensus.change_locally(&command.stamp(at, by)).await {
+            // A failed disk must not prevent a backup, whose audit event is such a note.
+            Ok(Err(error)) if !is_note => Err(RequestError::internal(format!(
+                "cannot store the change, so it may be incomplete, and a restart of the agent would undo it: {error}"
+            ))),
+            Ok(_) => Ok(Outcome::Done),
             Err(LocalRefusal::Rejected(why)) => Err(rejection_error(&why)),
             Err(LocalRefusal::NeedsQuorum) => Err(self.no_leader().await),
         }

@@ -3,6 +3,7 @@
 pub mod control;
 pub mod guard;
 pub mod in_process;
+mod maintenance;
 pub mod methods;
 pub mod offload;
 pub mod peers;

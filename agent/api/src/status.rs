@@ -11,6 +11,7 @@ mod problems;
 pub(crate) mod spreads;
 mod starts;
 mod symptoms;
+mod tolerance;
 pub mod warnings;
 
 use crate::actions::hooks::hook_statuses;
@@ -30,12 +31,13 @@ use crate::status::warnings::{
     cluster_advisories, counter_warnings, explained_advisories, heavy_client_warnings,
 };
 use crate::web_access::WebAccess;
+use ha_admin_client::states::has_fault;
 use ha_core::base::id::NodeId;
 use ha_core::base::time::{Instant, Timestamp};
 use ha_core::base::units::millis;
 use ha_core::base::version::{CURRENT, RecordVersion, VersionRange};
 use ha_core::control::conditions::{ConditionKind, direct_problem};
-use ha_core::control::controller::{Controller, FaultTolerance, RaftRole};
+use ha_core::control::controller::{Controller, RaftRole};
 use ha_core::control::problem::{Problem, Symptom};
 use ha_core::model::{AdminState, ClusterConfig, Frontend, Group, GroupMember, Member, VirtualIp};
 use ha_core::routing::named_routes::NamedRoutes;
@@ -47,7 +49,7 @@ use ha_core::state::events::{EventKind, EventTarget};
 use ha_core::state::overlay::Overlay;
 use ha_core::state::placement::{self, Placement};
 use ha_core::state::server_status::{self, EffectiveState, StateCause};
-use ha_core::state::{Facts, OwnerRecord, ServerOverrides, Weight};
+use ha_core::state::{AdminRecord, Facts, OwnerRecord, ServerOverrides, Weight};
 use ha_proto::control as pb;
 use ha_proto::{NodeState, ServerDetail, ServerMode, ServerState};
 use std::sync::Arc;
@@ -208,7 +210,7 @@ impl StatusService {
                 .collect(),
             active_version: facts.active_version.0,
             upgrade: upgrade_status(facts),
-            endures: fault_tolerance(&self.cx, facts, &snapshot),
+            endures: tolerance::of(&self.cx, facts, &snapshot),
             planned: scheduled_maintenance(facts, &snapshot.overlay, wall),
             cluster: facts.config.name.clone(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -267,6 +269,9 @@ impl StatusService {
         };
         let to_start = self.cx.voters_to_start(&snapshot);
         let mut problems = problems::group(&symptoms, &status, facts, &snapshot, &to_start, &probe);
+        if has_fault(&status) && !status.spreads.iter().any(pb::Spread::is_running) {
+            problems.retain(|problem| problem.id.kind.as_condition() != ConditionKind::Uneven);
+        }
         if is_current {
             problems.extend(held_alerts);
         }
@@ -383,6 +388,7 @@ fn node_status(facts: &Facts, snapshot: &ControllerStatus, m: &Member) -> pb::No
     } else {
         NodeState::Follower
     };
+    let standing = snapshot.standings.get(&m.id);
     let report = snapshot.reports.get(&m.id);
     let stalls = report.map_or_else(Default::default, |r| r.stalls);
     let record = facts.node_admin.get(&m.id);
@@ -411,6 +417,8 @@ fn node_status(facts: &Facts, snapshot: &ControllerStatus, m: &Member) -> pb::No
         order: facts.order_of(&AdminTarget::Node(m.id)),
         fence: report.map_or_else(String::new, |r| r.fence.clone()),
         deadline_ms: drain.and_then(|a| a.deadline).map_or(0, |at| at.0),
+        drain_runs: record.is_some_and(AdminRecord::is_running_drain),
+        standing: standing.map_or("", |standing| standing.word()).to_owned(),
         restarting: facts.is_restarting(m.id),
         slow_disk: snapshot
             .reachable_report(m.id)
@@ -508,6 +516,7 @@ pub(crate) fn server_status(
     let is_passive = server_status::is_passive(facts, &snapshot.overlay, place)
         && !checks.is_some_and(|checks| checks.is_unanswered);
     let usability = snapshot.usabilities.get(&id).copied();
+    let own = facts.server_admin.get(&id);
     let direct = direct.server(place);
     let connections = direct.as_ref().and_then(|d| d.connections).unwrap_or(0);
     pb::ServerStatus {
@@ -526,13 +535,9 @@ pub(crate) fn server_status(
             _ => standing.status_text(checks.map(|checks| checks.status.as_str())),
         },
         admin: standing.admin.word().to_owned(),
-        own_drain_ends: facts
-            .server_admin
-            .get(&id)
-            .is_some_and(|own| own.then.is_some() || own.ended.is_some()),
-        own_admin: facts
-            .server_admin
-            .get(&id)
+        own_drain_ends: own.is_some_and(|own| own.then.is_some() || own.ended.is_some()),
+        drain_runs: own.is_some_and(AdminRecord::is_running_drain),
+        own_admin: own
             .map_or(AdminState::Ready, |own| own.state)
             .word()
             .to_owned(),
@@ -565,6 +570,7 @@ pub(crate) fn server_status(
         forced_until_ms: forced.and_then(|f| f.until).map_or(0, |until| until.0),
         warmup_left_ms: warm_at.map_or(0, |at| millis(at.saturating_since(snapshot.taken_at))),
         usability: usability.map_or("", Usability::word).to_owned(),
+        usable: usability.map(Usability::works),
         avoid_hung: b.avoid_hung,
         hang_enforced: snapshot.overlay.findings.has_enforced_hang(id),
         throttle: throttle.map_or(0, u32::from),
@@ -633,60 +639,11 @@ fn group_statuses(
     config.groups.iter().map(of_group).collect()
 }
 
-/// The cluster's fault tolerance, or `None` if this node is not the leader.
-fn fault_tolerance(
-    cx: &Context,
-    facts: &Facts,
-    snapshot: &ControllerStatus,
-) -> Option<pb::Endurance> {
-    let tolerance = snapshot.fault_tolerance.as_ref()?;
-    let one_disk = tolerance.alone && cx.consensus.is_unreplicated();
-    Some(pb::Endurance {
-        deaths: u32::try_from(tolerance.deaths).unwrap_or(u32::MAX),
-        without_quorum: u32::try_from(tolerance.without_quorum).unwrap_or(u32::MAX),
-        critical: critical_names(facts, tolerance),
-        one_disk,
-        one_disk_entries: cx.consensus.unreplicated_writes(),
-        text: describe_tolerance(facts, tolerance, one_disk),
-    })
-}
-
-/// The nodes whose failure causes an outage.
-fn critical_names(facts: &Facts, tolerance: &FaultTolerance) -> Vec<String> {
-    let nodes = tolerance.critical.iter();
-    nodes.map(|n| facts.node_name(*n)).collect()
-}
-
 /// Sorts and joins names: `node-1 or node-3`.
 fn any_of(names: &[String]) -> String {
     let mut names = names.to_vec();
     names.sort();
     names.join(" or ")
-}
-
-fn describe_tolerance(facts: &Facts, tolerance: &FaultTolerance, one_disk: bool) -> String {
-    let names = critical_names(facts, tolerance);
-    let who = match (tolerance.deaths, names.as_slice()) {
-        (0, []) => "0: no running node can own the VIP".to_owned(),
-        (0, [only]) if facts.members.len() == 1 => format!("0: {only} is the only node"),
-        (0, [only]) if tolerance.sole_owner.is_some() && !tolerance.alone => {
-            format!("0: {only} is the only running node that can own the VIP")
-        }
-        (0, [only]) => format!("0: {only} is the only voter, and losing it causes an outage"),
-        (0, _) => format!("0: losing {} causes an outage", any_of(&names)),
-        (1, _) => "1: any one node can fail".to_owned(),
-        (n, _) => format!("{n}: any {n} nodes can fail"),
-    };
-    let disk = if one_disk {
-        "; changes are not replicated"
-    } else {
-        ""
-    };
-    let survivor = match tolerance.without_quorum {
-        0 => "",
-        _ => "; a survivor serves if quorum is lost",
-    };
-    format!("{who}{survivor}{disk}")
 }
 
 /// Describes the progress of an upgrade; empty if the active version is every member's newest.

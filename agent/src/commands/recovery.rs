@@ -252,8 +252,7 @@ pub async fn rejoin(args: RejoinArgs, output: Output) -> Result<(), BoxError> {
     require_preflight(&context, skip_preflight).await?;
     match lost_labels(&agent, &address, &token).await? {
         None => {}
-        // The manual makes `--drop-labels` the default without a terminal.
-        Some(loss) if drop_labels || !io::stdin().is_terminal() => eprintln!("warning: {}", printable(&loss)),
+        Some(loss) if drop_labels => eprintln!("warning: {}", printable(&loss)),
         Some(loss) => return Err(format!("{loss}. On a new machine, remove that file and run the command that `ha-cli token create --replace {}` prints. To accept the loss, add --drop-labels. Nothing was changed", agent.name).into()),
     }
     let admitted = ha_setup_bootstrap::rejoin(&agent, &address, &token, id).await?;

@@ -9,6 +9,7 @@ pub enum Health {
     Ok = 0,
     Warning = 1,
     Critical = 2,
+    Unknown = 3,
 }
 
 impl Health {
@@ -16,7 +17,8 @@ impl Health {
         match service {
             Service::Well => Health::Ok,
             Service::Degraded => Health::Warning,
-            Service::None | Service::CutOff | Service::Unknown => Health::Critical,
+            Service::None | Service::CutOff => Health::Critical,
+            Service::Unknown => Health::Unknown,
         }
     }
 
@@ -25,6 +27,7 @@ impl Health {
             Health::Ok => "ok",
             Health::Warning => "warning",
             Health::Critical => "critical",
+            Health::Unknown => "unknown",
         }
     }
 }

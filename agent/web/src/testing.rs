@@ -212,11 +212,25 @@ impl MockAgent {
                     Err((16, "access revoked"))
                 } else if access < needed(&method) {
                     Err((7, "permission denied"))
+                } else if method == "Maintain" {
+                    // As the previous release, so that the tests see each change.
+                    Err((12, "unimplemented"))
                 } else {
                     Ok(reply(&method, &status.lock().unwrap()))
                 };
+                let previewed = (method == "PreviewMaintenance" && body.is_ok())
+                    .then(|| status.lock().unwrap().clone());
                 calls.lock().unwrap().push(method);
-                async { Ok::<_, Infallible>(framed(body)) }
+                async move {
+                    let Some(status) = previewed else {
+                        return Ok::<_, Infallible>(framed(body));
+                    };
+                    let frame = request.into_body().collect().await.unwrap().to_bytes();
+                    let asked = MaintainRequest::decode(&frame[5..]).unwrap();
+                    let operation = ha_admin_client::maintenance::Operation::new(&status, &asked);
+                    let preview = operation.map(|o| o.preview().encode_to_vec());
+                    Ok(framed(preview.map_err(|_| (5, "unknown target"))))
+                }
             };
             Client::new(BoxCloneSyncService::new(tower::service_fn(answer)))
         };
@@ -235,7 +249,7 @@ impl MockAgent {
 
 fn needed(method: &str) -> Access {
     match method {
-        "SetState" | "Adjust" | "MoveLeader" | "WebUiStatus" => Access::Operator,
+        "Maintain" | "SetState" | "Adjust" | "MoveLeader" | "WebUiStatus" => Access::Operator,
         "Users" | "Tokens" | "Journal" => Access::Admin,
         _ => Access::Viewer,
     }

@@ -9,6 +9,7 @@ use crate::fold::{fold_line, fold_under_column};
 const COMMON: &[&str] = &[
     "status",
     "ui",
+    "drain",
     "patch",
     "return",
     "whereis",
@@ -22,7 +23,10 @@ const COMMON: &[&str] = &[
 
 /// Every visible command, in display order. clap has no headings for subcommands.
 const GROUPS: &[(&str, &[&str])] = &[
-    ("Everyday", &["status", "ui", "patch", "return", "whereis"]),
+    (
+        "Everyday",
+        &["status", "ui", "drain", "patch", "return", "whereis"],
+    ),
     (
         "Troubleshooting",
         &[
@@ -39,7 +43,6 @@ const GROUPS: &[(&str, &[&str])] = &[
         "Maintenance",
         &[
             "rebalance",
-            "drain",
             "maintenance",
             "ready",
             "move-leader",

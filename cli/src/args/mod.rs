@@ -30,8 +30,8 @@ pub use optional_value::missing_equals_sign;
 pub use outages::OutagesArgs;
 pub use run::{RunArgs, RunRollingArgs, ServiceCommand, ServiceControl};
 pub use states::{
-    DrainArgs, Forced, MaintenanceArgs, OverrideArgs, PatchArgs, RebalanceArgs, ReturnArgs,
-    RollingArgs, StateArgs, StepArgs, Sticky, Then,
+    DrainArgs, Forced, MaintenanceArgs, OverrideArgs, PatchArgs, ReadyArgs, RebalanceArgs,
+    ReturnArgs, RollingArgs, StateArgs, StepArgs, Sticky, Then,
 };
 pub use subcommands::{
     ActionsCommand, AuditCommand, CaCommand, ConfigCommand, ConsistencyCommand, ExplainCommand,
@@ -96,11 +96,11 @@ pub enum Command {
         /// 0 OK
         /// 1 WARNING: a server is DOWN, a node is unreachable, a frontend is FULL, other warnings
         /// 2 CRITICAL: no VIP owner, a frontend has no server, or the agent has no quorum
-        /// 3 UNKNOWN: no agent is reachable
+        /// 3 UNKNOWN: no agent is reachable, or it cannot ask the VIP owner
         /// A drain or maintenance, scheduled or not, does not raise an alert.
         #[arg(long, verbatim_doc_comment)]
         check: bool,
-        /// Show all columns and whole lines, as in a pipe; otherwise the text fits the terminal
+        /// Show all columns, identifiers, HAProxy's states and the technical details
         #[arg(long, conflicts_with = "check")]
         wide: bool,
     },
@@ -116,7 +116,7 @@ pub enum Command {
         "ha-cli patch --local --take-turns --yes",
     ])]
     Patch(PatchArgs),
-    /// Return a patched machine to service and wait until its servers are UP
+    /// Return a machine or server to service and wait until it is UP
     ///
     /// On the machine itself, this also cancels `patch --for-reboot`.
     #[command(after_help = examples![
@@ -135,18 +135,18 @@ pub enum Command {
         "ha-cli rebalance --cancel",
     ))]
     Rebalance(RebalanceArgs),
-    /// Stop sending new clients to a node or server and let its sessions finish
+    /// Empty a node or server: its devices move, and its jobs finish
     #[command(after_help = examples![
-        "ha-cli drain node-2 --deadline 30m --then maintenance --wait --reason patching",
-        "ha-cli drain spoc/server-1 --sticky move",
+        "ha-cli drain node-2 --wait",
+        "ha-cli drain spoc/server-1 --deadline 30m --reason upgrade",
     ])]
     Drain(DrainArgs),
-    /// Return a node or server to service after a drain or maintenance
+    /// End every drain and maintenance of a node or server, without waiting
     #[command(after_help = examples![
         "ha-cli ready node-2 --wait",
     ])]
-    Ready(StateArgs),
-    /// Stop traffic and health checks for a node or server, now or on a schedule
+    Ready(ReadyArgs),
+    /// Drain a node or server and stop its health checks, or schedule that
     #[command(after_help = examples![
         "ha-cli maintenance node-2 --reason patching",
         "ha-cli maintenance node-2 --at 22:00 --for 2h",

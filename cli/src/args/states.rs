@@ -7,7 +7,7 @@ use ha_core::base::units::parse_duration;
 
 use super::Yes;
 
-/// Arguments shared by `ready` and `maintenance`.
+/// Arguments shared by `drain`, `ready` and `maintenance`.
 #[derive(Debug, Args)]
 pub struct StateArgs {
     /// NODE, BACKEND/SERVER or NODE/BACKEND
@@ -25,8 +25,13 @@ pub struct StateArgs {
     pub force: bool,
     #[command(flatten)]
     pub yes: Yes,
-    /// Wait until the change takes effect, for at most LIMIT (1m if omitted); `ready` also waits for
-    /// the servers' `warmup`
+}
+
+#[derive(Debug, Args)]
+pub struct ReadyArgs {
+    #[command(flatten)]
+    pub state: StateArgs,
+    /// Wait until the servers are UP, for at most LIMIT (1m if omitted) plus their `warmup`
     #[arg(long, value_name = "LIMIT", num_args = 0..=1, require_equals = true,
           default_missing_value = "1m", value_parser = parse_duration)]
     pub wait: Option<Duration>,
@@ -36,6 +41,14 @@ pub struct StateArgs {
 pub struct MaintenanceArgs {
     #[command(flatten)]
     pub state: StateArgs,
+    /// Cut the running jobs instead of letting them finish
+    #[arg(long, conflicts_with_all = ["at", "cancel"])]
+    pub now: bool,
+    /// Wait until the jobs have ended and the maintenance has begun, for at most LIMIT [default: no
+    /// limit]
+    #[arg(long, value_name = "LIMIT", num_args = 0..=1, require_equals = true,
+          default_missing_value = "3650d", value_parser = parse_duration)]
+    pub wait: Option<Duration>,
     /// Schedule the start, in local time: 22:00 (next occurrence), "2026-12-18 22:00" or now
     #[arg(long, value_name = "TIME", requires = "lasts", conflicts_with_all = ["wait", "force"])]
     pub at: Option<String>,
@@ -52,36 +65,22 @@ pub struct MaintenanceArgs {
 
 #[derive(Debug, Args)]
 pub struct DrainArgs {
-    /// NODE, BACKEND/SERVER or NODE/BACKEND
-    pub target: String,
-    /// End the drain when no sessions remain or after this time; remaining sessions are then closed
-    /// and sticky clients go elsewhere
+    #[command(flatten)]
+    pub state: StateArgs,
+    /// Close the sessions that remain after this time [default: jobs take as long as they need]
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub deadline: Option<Duration>,
-    /// What happens to sticky clients: honour keeps them on the server, move sends their next
-    /// connection elsewhere
-    #[arg(long, value_enum, default_value = "honour")]
+    /// What happens to sticky clients: move sends their next connection elsewhere, honour keeps them
+    /// on the server
+    #[arg(long, value_enum, default_value = "move")]
     pub sticky: Sticky,
     /// State to enter when the drain ends [default: stay drained]
     #[arg(long, value_enum)]
     pub then: Option<Then>,
-    /// Wait until no sessions remain, for at most LIMIT [default: no limit]
+    /// Wait until the target is empty, for at most LIMIT [default: no limit]
     #[arg(long, value_name = "LIMIT", num_args = 0..=1, require_equals = true,
           default_missing_value = "3650d", value_parser = parse_duration)]
     pub wait: Option<Duration>,
-    /// Proceed even if this is the last usable server
-    #[arg(long)]
-    pub force: bool,
-    #[command(flatten)]
-    pub yes: Yes,
-    /// Reason, shown in the status and the event log
-    #[arg(
-        long,
-        value_name = "TEXT",
-        default_value = "",
-        hide_default_value = true
-    )]
-    pub reason: String,
 }
 
 #[derive(Debug, Args)]
@@ -116,7 +115,7 @@ pub struct PatchArgs {
 
 #[derive(Debug, Args)]
 pub struct ReturnArgs {
-    /// NODE, or the BACKEND/SERVER or address of any server on the machine
+    /// NODE, BACKEND/SERVER, NODE/BACKEND or a server's address
     #[arg(required_unless_present = "local")]
     pub target: Option<String>,
     /// Return the machine on which this command runs

@@ -58,7 +58,7 @@ macro_rules! changes {
     })* };
 }
 changes!(
-    SetStateRequest,
+    MaintainRequest,
     AdjustRequest,
     UnbindRequest,
     PinRequest,
@@ -75,7 +75,6 @@ changes!(
     RetireAuthorityRequest,
     RemoveMemberRequest,
     PromoteMemberRequest,
-    PlanRequest,
     SetSecretRequest,
     RemoveSecretRequest,
     EnableWebUiRequest,

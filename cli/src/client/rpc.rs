@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use ha_admin_client::maintenance;
 use ha_config::cluster_file::{FILE_MAX, parse_cluster};
 use ha_proto::control::*;
 use serde::Serialize;
@@ -98,8 +99,11 @@ impl Cluster {
 
     /// The actions and services of each node.
     pub async fn offers(&mut self) -> Result<OffersReply, Failure> {
-        self.call_any(Retry::Idempotent, OffersRequest::default(), rpc!(offers))
-            .await
+        self.offers_of(OffersRequest::default()).await
+    }
+
+    pub async fn offers_of(&mut self, body: OffersRequest) -> Result<OffersReply, Failure> {
+        self.call_any(Retry::Idempotent, body, rpc!(offers)).await
     }
 
     commands! {
@@ -121,9 +125,20 @@ impl Cluster {
         self.change(body, rpc!(enable_web_ui)).await.map(drop)
     }
 
-    /// Changes an administrative state.
-    pub async fn set_state(&mut self, body: SetStateRequest) -> Result<SetStateReply, Failure> {
-        self.change(body, rpc!(set_state)).await
+    /// Takes a target out of service, or returns it.
+    pub async fn maintain(&mut self, body: MaintainRequest) -> Result<MaintainReply, Failure> {
+        let call = async |c: Client, q| {
+            maintenance::call(c.max_decoding_message_size(LARGE_REPLY_MAX), q).await
+        };
+        self.change(body, call).await
+    }
+
+    /// Says what [`Cluster::maintain`] would do, or how far it is.
+    pub async fn preview(&mut self, body: MaintainRequest) -> Result<MaintainReply, Failure> {
+        let call = async |c: Client, q| {
+            maintenance::preview(c.max_decoding_message_size(LARGE_REPLY_MAX), q).await
+        };
+        self.call_any(Retry::Idempotent, body, call).await
     }
 
     /// Changes an override or a weight, or controls an action or a hook.
@@ -332,11 +347,6 @@ impl Cluster {
             .await?;
         head.map(|head| head.node)
             .ok_or_else(|| Failure::unexpected("the agent did not report its node name"))
-    }
-
-    /// Schedules or cancels maintenance.
-    pub async fn plan(&mut self, body: PlanRequest) -> Result<PlanReply, Failure> {
-        self.change(body, rpc!(plan)).await
     }
 
     /// Applies a configuration if `expect_version` is active (0 for any).

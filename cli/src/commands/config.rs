@@ -12,7 +12,6 @@ use crate::client::Applied;
 use crate::clock;
 use crate::exit::{Exit, Failure};
 use crate::local_time;
-use crate::output::note;
 use crate::paint::Tint;
 use crate::table::Table;
 
@@ -68,16 +67,13 @@ pub(super) async fn rollback(
     version: Option<u64>,
     yes: bool,
 ) -> Result<Exit, Failure> {
-    if confirm::given(yes) || !confirm::is_interactive(ctx) {
+    if !confirm::is_interactive(ctx) {
+        confirm::require(ctx, yes, "Roll back the configuration?").await?;
+    }
+    if confirm::given(yes) {
         let current = ctx.cluster.status().await?.config_version;
         let applied = ctx.cluster.rollback(version.unwrap_or(0), current).await;
-        let exit = report(ctx, &applied.map_err(with_history)?)?;
-        if !confirm::given(yes) && !ctx.out.is_json() {
-            note(&format!(
-                "rolled back without confirmation, because there is no terminal; to undo this, run `ha-cli rollback {current}`"
-            ));
-        }
-        return Ok(exit);
+        return report(ctx, &applied.map_err(with_history)?);
     }
     let mut versions: Vec<u64> = ctx
         .cluster

@@ -16,18 +16,6 @@ pub(super) fn given(yes: bool) -> bool {
     yes || std::env::var_os("HA_ASSUME_YES").is_some_and(|value| value == "1")
 }
 
-/// Prompts on a terminal and otherwise proceeds.
-///
-/// # Errors
-/// The answer is no.
-pub(super) async fn if_interactive(
-    ctx: &Context,
-    yes: bool,
-    question: &str,
-) -> Result<(), Failure> {
-    require(ctx, yes || !is_interactive(ctx), question).await
-}
-
 /// Requires confirmation, by `--yes` or at a prompt.
 ///
 /// # Errors

@@ -68,7 +68,8 @@ pub(super) async fn run(ctx: &mut Context, args: DrillArgs) -> Result<Exit, Fail
     match (printed, report.outcome()) {
         // A closed pipe must not turn a failed drill into a success.
         (Err(failure), _) if !failure.quiet => Err(failure),
-        (_, Outcome::Passed | Outcome::Incomplete) => Ok(Exit::Done),
+        (_, Outcome::Passed) => Ok(Exit::Done),
+        (_, Outcome::Incomplete) => Ok(Exit::Deadline),
         (_, Outcome::Interrupted) => Ok(Exit::Cancelled),
         (_, Outcome::Failed) => Ok(Exit::Unexpected),
     }

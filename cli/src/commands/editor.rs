@@ -81,8 +81,11 @@ async fn edit(
     loop {
         let (began, before) = (clock::now(), read(path));
         open_editor(path).await?;
-        if clock::now() - began < HANDED_OVER && read(path) == before {
-            confirm::if_interactive(ctx, false, "Save the file in the editor. Continue?").await?;
+        if clock::now() - began < HANDED_OVER
+            && read(path) == before
+            && confirm::is_interactive(ctx)
+        {
+            confirm::require(ctx, false, "Save the file in the editor. Continue?").await?;
         }
         match apply(ctx, path, base, yes).await {
             // HA_ASSUME_YES would answer the question for ever.

@@ -85,7 +85,7 @@ pub(super) async fn transfer(
 }
 
 /// Warns of the downtime and the resets of a move to `node`, or away from it if it leads.
-pub(super) fn warn_of_move(ctx: &Context, status: &StatusReply, node: &str) {
+fn warn_of_move(ctx: &Context, status: &StatusReply, node: &str) {
     // With JSON, scripts parse standard error. A stale status has no reliable count.
     if ctx.out.is_json() || !status.cut_off.is_empty() {
         return;

@@ -24,7 +24,7 @@ pub(super) async fn run(ctx: &mut Context, command: MemberCommand) -> Result<Exi
             let question = format!(
                 "Remove {node}? This deletes its labels and their servers. To replace the machine, answer no and run `ha-cli token create --replace {node}`."
             );
-            confirm::if_interactive(ctx, yes.yes, &question).await?;
+            confirm::require(ctx, yes.yes, &question).await?;
             let message = ctx
                 .cluster
                 .remove_member(node.clone(), force)

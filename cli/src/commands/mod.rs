@@ -29,7 +29,6 @@ mod confirm;
 mod connectivity;
 mod consistency;
 mod direct;
-mod drain;
 mod drill;
 mod edit;
 mod editor;
@@ -44,6 +43,7 @@ mod leader;
 mod member;
 mod names;
 mod notify;
+mod operation;
 mod outages;
 mod patch;
 mod profile;
@@ -237,14 +237,12 @@ fn choose_cluster(
 
 async fn dispatch(command: Command, ctx: &mut Context) -> Result<Exit, Failure> {
     let out = ctx.out;
-    // A script that searches the status needs all columns, and each row on one line.
-    let is_wide = |flag: bool| flag || !out.is_terminal();
     match command {
         Command::Status {
             watch: true, wide, ..
-        } => status::watch(ctx, is_wide(wide)).await,
+        } => status::watch(ctx, wide).await,
         Command::Status { check: true, .. } => status::check(ctx).await,
-        Command::Status { wide, .. } => status::once(ctx, is_wide(wide)).await,
+        Command::Status { wide, .. } => status::once(ctx, wide).await,
         Command::Patch(args) => patch::empty(ctx, args).await,
         Command::Return(args) => patch::put_back(ctx, args).await,
         Command::Rebalance(args) => rebalance::run(ctx, args).await,
@@ -341,7 +339,7 @@ async fn maintenance(ctx: &mut Context, args: MaintenanceArgs) -> Result<Exit, F
     match (args.at.clone(), args.lasts) {
         _ if args.cancel => scheduled::cancel(ctx, args.state.target).await,
         (Some(at), Some(lasts)) => scheduled::plan(ctx, args, &at, lasts).await,
-        _ => state::maintenance(ctx, args.state).await,
+        _ => state::maintenance(ctx, args).await,
     }
 }
 

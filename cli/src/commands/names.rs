@@ -90,8 +90,8 @@ fn argument(command: &mut Command) -> Option<(Kind, &mut String)> {
     Some(match command {
         Command::Patch(args) => (Server, args.target.as_mut()?),
         Command::Return(args) => (Server, args.target.as_mut()?),
-        Command::Drain(args) => (Server, &mut args.target),
-        Command::Ready(args) => (Server, &mut args.target),
+        Command::Drain(args) => (Server, &mut args.state.target),
+        Command::Ready(args) => (Server, &mut args.state.target),
         Command::Maintenance(args) => (Server, &mut args.state.target),
         Command::Override(args) => (Server, &mut args.target),
         Command::Weight { target, .. } => (Server, target),

@@ -203,16 +203,18 @@ fn finish(ctx: &Context, spreads: Vec<Spread>) -> Result<Exit, Failure> {
     Ok(Exit::Done)
 }
 
-/// Suggests a rebalancing after servers have returned. A survivor would refuse it.
-pub(super) fn offer(ctx: &Context, status: &StatusReply) -> Result<(), Failure> {
-    match status.spreads.iter().find(|s| s.deserves_offer()) {
-        Some(spread) if status.cut_off.is_empty() => {
+/// Suggests a rebalancing after servers have returned. The work is done, so a missing hint is no
+/// failure.
+pub(super) async fn offer(ctx: &mut Context) -> Result<(), Failure> {
+    let status = ctx.cluster.status().await.unwrap_or_default();
+    match ha_admin_client::states::spread_to_offer(&status) {
+        Some(spread) => {
             say(ctx, &ctx.names.in_spread(spread).imbalance())?;
             say(
                 ctx,
                 "next, when no other server needs maintenance: ha-cli rebalance",
             )
         }
-        _ => Ok(()),
+        None => Ok(()),
     }
 }

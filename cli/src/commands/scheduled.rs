@@ -1,18 +1,18 @@
 //! Scheduled maintenance: `maintenance --at`, `--cancel` and its table in `status`.
 
+use ha_admin_client::maintenance::Action;
 use ha_admin_client::names::Names;
-use ha_admin_client::schedule::overlap_warning;
 use ha_core::base::units::millis;
-use ha_proto::control::{PlanRequest, PlannedMaintenance};
+use ha_proto::control::{MaintainRequest, PlannedMaintenance};
 use serde_json::json;
 use std::time::Duration;
 
 use super::Context;
+use super::operation::show_effects;
 use crate::args::MaintenanceArgs;
 use crate::clock;
 use crate::exit::{Exit, Failure};
 use crate::local_time;
-use crate::output::Progress;
 use crate::paint::Tint;
 use crate::table::{Cell, Table};
 
@@ -24,23 +24,21 @@ pub(super) async fn plan(
 ) -> Result<Exit, Failure> {
     let from_ms = local_time::parse(at, clock::unix_ms())
         .map_err(|why| Failure::new(Exit::Usage, format!("--at: {why}")))?;
-    let question = PlanRequest {
-        target: args.state.target,
+    let request = MaintainRequest {
         from_ms,
         lasts_ms: millis(lasts),
         drain_ms: millis(args.drain),
         reason: args.state.reason,
-        ..PlanRequest::default()
+        ..Action::Window.on(&args.state.target)
     };
-    let reply = ctx.cluster.plan(question).await?;
+    let reply = ctx.cluster.maintain(request).await?;
+    show_effects(ctx, &reply);
     let planned = &reply.planned.unwrap_or_default();
-    // The window has been accepted, so a failure to read the status is no error.
-    let status = ctx.cluster.status().await.unwrap_or_default();
-    if let Some(warning) = overlap_warning(&status, planned) {
-        Progress::new(&ctx.out).keep(&format!("warning: {warning}"));
-    }
     if ctx.out.is_json() {
-        ctx.out.json(planned)?;
+        let mut result = json!(planned);
+        result["effects"] = reply.effects.into();
+        result["risks"] = reply.risks.into();
+        ctx.out.json(&result)?;
         return Ok(Exit::Done);
     }
     let PlannedMaintenance {
@@ -67,12 +65,9 @@ pub(super) async fn plan(
 }
 
 pub(super) async fn cancel(ctx: &mut Context, target: String) -> Result<Exit, Failure> {
-    let question = PlanRequest {
-        target: target.clone(),
-        cancel: true,
-        ..PlanRequest::default()
-    };
-    ctx.cluster.plan(question).await?;
+    ctx.cluster
+        .maintain(Action::CancelWindow.on(&target))
+        .await?;
     if ctx.out.is_json() {
         ctx.out
             .json(&json!({ "target": target, "result": "cancelled" }))?;

@@ -1,4 +1,4 @@
-//! Warns that a reply may be stale, or a change is not stored, because the agent has no quorum.
+//! Warns that a reply may be stale, or a change is not replicated, because the agent has no quorum.
 
 use ha_core::base::units::ago;
 use ha_proto::control::{MayBeOld, StatusReply};
@@ -49,7 +49,7 @@ pub(super) fn warn_if_no_quorum(ctx: &Context, status: &StatusReply) -> Result<E
 pub(super) fn note_if_in_memory(in_memory: bool) {
     if in_memory {
         note(
-            "no quorum: this change is only in memory, so repeat it if the agent restarts. It is stored when quorum returns, unless the target's state has changed meanwhile",
+            "no quorum: only this node has the change. The others get it when quorum returns, unless the target's state has changed meanwhile",
         );
     }
 }

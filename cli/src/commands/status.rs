@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use ha_admin_client::states::restarts_of;
 use ha_core::base::units::millis;
-use ha_proto::control::StatusReply;
+use ha_proto::control::{OffersReply, OffersRequest, StatusReply};
 use ha_proto::{HANDOVER_POLL, HANDOVER_WAIT, Service, Verdict, plugin_line, said};
 use serde_json::json;
 
@@ -16,8 +17,12 @@ use crate::output::{Output, note};
 use crate::paint::{Tint, sanitise};
 use ha_os::process::StopSignal;
 
+/// The status does not wait longer for a node that may be hanging too.
+const OFFERS_WITHIN: Duration = Duration::from_secs(1);
+
 pub(super) async fn once(ctx: &mut Context, wide: bool) -> Result<Exit, Failure> {
-    let status = status_after_election(ctx).await?;
+    let mut status = status_after_election(ctx).await?;
+    add_restart_commands(ctx, &mut status).await;
     if ctx.out.is_json() {
         ctx.out.json(&status.with_health())?;
     } else {
@@ -29,11 +34,37 @@ pub(super) async fn once(ctx: &mut Context, wide: bool) -> Result<Exit, Failure>
             wide,
         ))?;
     }
-    Ok(if status.cut_off.is_empty() || status.receives_leases {
+    Ok(if status.cut_off.is_empty() {
         Exit::Done
     } else {
         Exit::NoMajority
     })
+}
+
+/// Names the command that restarts a failed service. Only its node knows that service.
+async fn add_restart_commands(ctx: &mut Context, status: &mut StatusReply) {
+    let failed = status.problems.iter().flat_map(|p| &p.failed_services);
+    let nodes = Vec::from_iter(failed.map(|service| service.node.clone()));
+    // Without quorum, the command would be refused.
+    if nodes.is_empty() || !status.cut_off.is_empty() {
+        return;
+    }
+    let request = OffersRequest {
+        nodes,
+        without_state: true,
+    };
+    let asked = tokio::time::timeout(OFFERS_WITHIN, ctx.cluster.offers_of(request)).await;
+    let Ok(Ok(OffersReply { nodes })) = asked else {
+        return;
+    };
+    for problem in status.problems.iter_mut().filter(|p| p.command.is_empty()) {
+        let mut commands = problem.failed_services.iter().filter_map(|failed| {
+            let node = nodes.iter().find(|n| n.node == failed.node)?;
+            let offer = restarts_of(&node.offers, failed).next()?;
+            Some(format!("ha-cli run {} {}", failed.node, offer.action))
+        });
+        problem.command = commands.next().unwrap_or_default();
+    }
 }
 
 /// `service list`: prints the frontends of the status.

@@ -1,17 +1,16 @@
-//! Renders `status`: the current problems, a summary, then the tables.
+//! Renders `status`: the verdict, the current problems, a summary, then the tables.
 //!
 //! The usual form has the web UI's words. The wide form has identifiers, HAProxy's states and the
 //! technical details.
 
 use ha_admin_client::names::Names;
-use ha_admin_client::redundancy::FaultTolerance;
 use ha_admin_client::states::{self, Label, Tone};
-use ha_admin_client::vip_moves;
+use ha_admin_client::{verdict, vip_moves};
 use ha_core::base::units::{ago, bytes, count, span};
 use ha_proto::ApplicationState;
-use ha_proto::control::{Endurance, NodeStatus, ServerStatus, StatusReply};
+use ha_proto::control::{NodeStatus, ServerStatus, StatusReply};
 use ha_proto::open_sessions;
-use ha_proto::{AdminMode, NodeState, ServerDetail};
+use ha_proto::{AdminMode, NodeState, ServerDetail, Service, Verdict};
 
 use super::scheduled;
 use crate::fold::fold;
@@ -32,7 +31,7 @@ pub(super) fn render(
     wide: bool,
 ) -> String {
     let width = if wide { usize::MAX } else { width };
-    let mut text = fold(&no_quorum_banner(status, now_ms, painter), width);
+    let mut text = fold(&first_line(status, now_ms, painter), width);
     text.push_str(&problems(status, painter, width, wide));
     text.push_str(&fold(&heading(status, now_ms, painter, wide), width));
     let mut omitted = Vec::new();
@@ -93,9 +92,7 @@ fn label_cell(Label(tone, words): Label) -> Cell {
 fn problems(status: &StatusReply, painter: Painter, width: usize, wide: bool) -> String {
     let mut text = String::new();
     let painted = |line: String, tint: Tint| fold(&(painter.paint(&line, tint) + "\n"), width);
-    let repeats_banner =
-        |line: &str| !status.cut_off.is_empty() && line.starts_with(&status.cut_off);
-    for problem in &status.problems {
+    for problem in &status.problems_with_findings() {
         let (label, tint) = match problem.severity.as_str() {
             "crit" => ("CRITICAL", Tint::Bad),
             "notice" => ("notice", Tint::Quiet),
@@ -113,7 +110,7 @@ fn problems(status: &StatusReply, painter: Painter, width: usize, wide: bool) ->
             ("to do", &problem.next_step),
             ("command", &problem.command),
         ] {
-            if !line.is_empty() && !repeats_banner(line) {
+            if !line.is_empty() {
                 // A folded command could not be pasted.
                 let width = if label == "command" {
                     usize::MAX
@@ -123,10 +120,7 @@ fn problems(status: &StatusReply, painter: Painter, width: usize, wide: bool) ->
                 text.push_str(&fold(&format!("  {label:<9}{line}\n"), width));
             }
         }
-        for symptom in problem
-            .details()
-            .filter(|c| wide && !repeats_banner(&c.text))
-        {
+        for symptom in problem.details().filter(|_| wide) {
             text.push_str(&painted(
                 format!("  detail   {}", symptom.text),
                 Tint::Quiet,
@@ -145,26 +139,16 @@ fn status_cell(status: &str, tint: Tint) -> Cell {
     Cell::tinted(status, if is_stale { Tint::Quiet } else { tint })
 }
 
-/// The banner shown when the responding agent has no quorum.
-fn no_quorum_banner(status: &StatusReply, now_ms: u64, painter: Painter) -> String {
-    if status.cut_off.is_empty() {
-        return String::new();
-    }
-    if status.knows_owner() {
-        return painter.paint(&format!("WARNING: {}", status.cut_off), Tint::Warn) + "\n\n";
-    }
-    // The agent's message starts with the duration, which the banner already gives.
-    let after_duration = status
-        .cut_off
-        .strip_prefix("no quorum for ")
-        .and_then(|rest| rest.split_once(": "));
-    let cause = after_duration.map_or(status.cut_off.as_str(), |(_, cause)| cause);
-    let line = format!(
-        "NO QUORUM since {} ({}): {cause}; the data below may be stale",
-        local_time::seconds(status.cut_off_since_ms),
-        ago(status.cut_off_since_ms, now_ms),
-    );
-    painter.paint(&line, Tint::Bad) + "\n\n"
+/// Says whether devices are served, after the word of `status --check`.
+fn first_line(status: &StatusReply, now_ms: u64, painter: Painter) -> String {
+    let service = Verdict::of(status).service;
+    let tint = match service {
+        Service::Well => Tint::Good,
+        Service::Degraded | Service::Unknown => Tint::Warn,
+        Service::None | Service::CutOff => Tint::Bad,
+    };
+    let line = format!("{}: {}", service.word(), verdict::headline(status, now_ms));
+    painter.paint(&line, tint) + "\n\n"
 }
 
 /// The summary: leader, VIP owner, session counts and fault tolerance.
@@ -237,28 +221,21 @@ fn heading(status: &StatusReply, now_ms: u64, painter: Painter, wide: bool) -> S
         text.push_str(&format!("\nfence      {}", status.fence));
     }
     text.push('\n');
-    if let Some(vip) = &status.endures {
-        let tolerance = fault_tolerance(status, vip, painter);
-        text.push_str(&format!("tolerance  {tolerance}\n"));
+    if let Some(tolerance) = &status.endures {
+        let tint = if tolerance.deaths == 0 {
+            Tint::Warn
+        } else {
+            Tint::Plain
+        };
+        text.push_str(&format!(
+            "tolerance  {}\n",
+            painter.paint(&tolerance.text, tint)
+        ));
     }
     if !status.upgrade.is_empty() {
         text.push_str(&format!("upgrade    {}\n", status.upgrade));
     }
     text
-}
-
-/// The web UI's figure, and what limits it.
-fn fault_tolerance(status: &StatusReply, vip: &Endurance, painter: Painter) -> String {
-    let FaultTolerance { nodes, weaknesses } = FaultTolerance::of(status, vip);
-    let text = match nodes {
-        _ if nodes == u64::from(vip.deaths) => {
-            [vec![vip.text.clone()], weaknesses].concat().join("; ")
-        }
-        0 => format!("0: {}", weaknesses.join("; ")),
-        1 => "1: any one node can fail".to_owned(),
-        _ => format!("{nodes}: any {nodes} nodes can fail"),
-    };
-    painter.paint(&text, if nodes == 0 { Tint::Warn } else { Tint::Plain })
 }
 
 fn session_counts(status: &StatusReply) -> String {
@@ -613,7 +590,7 @@ mod tests {
         };
         let text = render(&status, 0, Painter::plain(), WIDTH, false);
         assert!(
-            text.starts_with("CRITICAL: no server\nwarning: slow disk\n\ncluster"),
+            text.contains("\n\nCRITICAL: no server\nwarning: slow disk\n\ncluster"),
             "{text}"
         );
         assert_eq!(text.matches("no server").count(), 1, "{text}");

@@ -85,43 +85,34 @@ pub(super) fn from_leader(status: StatusReply) -> Result<StatusReply, Failure> {
     Ok(status)
 }
 
-/// Polls the leader's status until `look` returns a value.
+/// Polls the leader's status until `check` returns a value.
 pub(super) async fn wait<T>(
     ctx: &mut Context,
     stop: &mut StopSignal,
     limit: Duration,
-    check: impl FnMut(&StatusReply, u64) -> Option<T>,
-) -> Result<T, WaitError> {
-    wait_on(ctx, stop, limit, from_leader, check).await
-}
-
-/// A survivor checks the servers, so its status shows whether they have returned.
-pub(super) fn from_owner(status: StatusReply) -> Result<StatusReply, Failure> {
-    match status.is_from_survivor() {
-        true => Ok(status),
-        false => from_leader(status),
-    }
-}
-
-/// Like [`wait`], with any status that `source` accepts.
-pub(super) async fn wait_on<T>(
-    ctx: &mut Context,
-    stop: &mut StopSignal,
-    limit: Duration,
-    source: fn(StatusReply) -> Result<StatusReply, Failure>,
     mut check: impl FnMut(&StatusReply, u64) -> Option<T>,
 ) -> Result<T, WaitError> {
-    let start = clock::now();
-    let mut last_reply = start;
+    let attempt = async || {
+        Ok(check(
+            &leader_status(&mut ctx.cluster).await?,
+            clock::unix_ms(),
+        ))
+    };
+    poll(stop, limit, attempt).await
+}
+
+/// Repeats `attempt` until it returns a value. It may fail for [`UNREACHABLE_TIMEOUT`].
+pub(super) async fn poll<T>(
+    stop: &mut StopSignal,
+    limit: Duration,
+    mut attempt: impl AsyncFnMut() -> Result<Option<T>, Failure>,
+) -> Result<T, WaitError> {
+    let mut last_reply = clock::now();
     let polling = async {
         loop {
-            match ctx.cluster.status().await.and_then(source) {
-                Ok(status) => {
-                    last_reply = clock::now();
-                    if let Some(found) = check(&status, clock::unix_ms()) {
-                        return Ok(found);
-                    }
-                }
+            match attempt().await {
+                Ok(Some(found)) => return Ok(found),
+                Ok(None) => last_reply = clock::now(),
                 Err(failure) if last_reply.elapsed() > UNREACHABLE_TIMEOUT => {
                     return Err(WaitError::Lost(failure));
                 }

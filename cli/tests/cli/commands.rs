@@ -10,7 +10,7 @@ use crate::common::{
 #[test]
 fn status_shows_the_cluster_in_haproxys_words() {
     let mock = Mock::with(|state| state.status = sample_status());
-    let ran = mock.run(&["status"]);
+    let ran = mock.run(&["status", "--wide"]);
     ran.assert_success(&[
         "cluster    test",
         "leader     node-1",

@@ -1,33 +1,18 @@
 //! Confirmation prompts, with and without a terminal.
 
-use crate::common::{Mock, command, read};
+use crate::common::{Mock, command, read, sample_status};
 
 #[test]
-fn commands_from_0_1_need_no_confirmation_in_a_script() {
+fn destructive_commands_need_confirmation_in_a_script() {
     for (words, request) in [
-        (&["rollback"][..], "Rollback"),
+        (&["actions", "forget", "12"][..], "Adjust"),
+        (&["clear-sticky", "10.0.7.1"], "Unbind"),
+        (&["rollback"], "Rollback"),
         (&["member", "remove", "node-3"], "RemoveMember"),
         (&["user", "remove", "alice"], "RemoveUser"),
         (&["ca", "rotate"], "Rotate"),
         (&["ca", "retire"], "Retire"),
         (&["token", "revoke", "0a"], "Revoke"),
-    ] {
-        for flags in [&[][..], &["--yes"]] {
-            let mock = Mock::new();
-            let ran = mock.run(&[words, flags].concat());
-            assert!(
-                ran.code == 0 && mock.count(request) > 0,
-                "{words:?}: {ran:?}"
-            );
-        }
-    }
-}
-
-#[test]
-fn newer_destructive_commands_need_confirmation_in_a_script() {
-    for (words, request) in [
-        (&["actions", "forget", "12"][..], "Adjust"),
-        (&["clear-sticky", "10.0.7.1"], "Unbind"),
     ] {
         let mock = Mock::new();
         let ran = mock.run(words);
@@ -40,7 +25,7 @@ fn newer_destructive_commands_need_confirmation_in_a_script() {
 
 #[test]
 fn the_environment_can_confirm() {
-    let mock = Mock::new();
+    let mock = Mock::with(|state| state.status = sample_status());
     for words in [["clear-sticky", "10.0.7.1"], ["drain", "app/alpha"]] {
         let ran = command(&mock.address)
             .args(words)

@@ -47,7 +47,7 @@ fn a_drain_waits_for_a_settled_count() {
         |status, limit: &str| mock(status).run(&["drain", "app/alpha", &format!("--wait={limit}")]);
     wait(draining(Some(0), true, false), "60s").assert_success(&["is drained"]);
     wait(draining(Some(0), false, false), "300ms").assert_failure(3, &["timed out"]);
-    let words = ["timed out", "nobody counts them", "--deadline"];
+    let words = ["timed out", "nobody counts them"];
     assert_with_some_limit(
         |limit| wait(draining(None, false, false), limit),
         |ran| ran.code == 3 && words.iter().all(|word| ran.err.contains(word)),
@@ -66,8 +66,10 @@ fn a_drain_of_a_receive_only_server_needs_a_deadline() {
         end: "deadline".into(),
         at_ms: 0,
     }];
-    let mock = mock(status.clone());
-    mock.state().next_statuses = vec![status.clone(), status.clone(), status, ended];
+    let mut running = status.clone();
+    running.servers[0].deadline_ms = u64::MAX;
+    let mock = mock(status);
+    mock.state().after_changes = vec![vec![running, ended]];
     let ran = mock.run(&["drain", "app/alpha", "--wait", "--deadline", "1m"]);
     ran.assert_failure(3, &["may have interrupted", "app/alpha"]);
 }

@@ -67,7 +67,7 @@ fn failovers_are_listed_and_explained() {
 
 #[test]
 fn maintenance_is_scheduled_in_local_time() {
-    let mock = Mock::new();
+    let mock = Mock::with(|state| state.status = crate::common::sample_status());
     let plan = |words: &[&str]| {
         let mut command = command(&mock.address);
         command.env("TZ", "CET-1CEST,M3.5.0,M10.5.0/3");

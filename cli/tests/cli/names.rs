@@ -1,8 +1,8 @@
-//! Display names in the output and in arguments, and the fault tolerance.
+//! Display names in the output and in arguments.
 
 use crate::common::{Mock, assert_with_some_limit, sample_status};
 use crate::width::on_terminal;
-use ha_proto::control::{ConfigVersion, DisplayName, Endurance};
+use ha_proto::control::{ConfigVersion, DisplayName};
 
 /// Phoenix is up on node-1, and is warming up on node-2.
 fn site() -> Mock {
@@ -20,30 +20,11 @@ fn site() -> Mock {
         port: 0,
         text: "Phoenix".into(),
     }];
-    status.endures = Some(Endurance {
-        deaths: 2,
-        text: "2: any 2 nodes can fail".into(),
-        ..Endurance::default()
-    });
     Mock::with(|state| state.status = status)
 }
 
 #[test]
-fn the_fault_tolerance_counts_the_servers_except_in_json() {
-    let mock = site();
-    let line = "tolerance  0: only node-1 has a usable server of Phoenix";
-    mock.run(&["status"]).assert_success(&[line]);
-    assert_eq!(mock.json(&["status"]).1["endures"]["deaths"], 2);
-
-    mock.state().status.servers[1].status = "UP 1/3".into();
-    mock.run(&["status"]).assert_success(&["tolerance  1:"]);
-    mock.state().status.nodes[1].state = "unreachable".into();
-    mock.state().status.servers[1].usability = "silent".into();
-    mock.run(&["status"]).assert_success(&[line]);
-}
-
-#[test]
-fn a_terminal_has_names_and_a_pipe_has_identifiers() {
+fn only_the_wide_status_has_identifiers() {
     let mock = site();
     let shown = on_terminal(&mock.address, 120, &["status"]);
     for words in ["Phoenix on node-2  Warming up", "node-2 was unreachable"] {
@@ -54,7 +35,12 @@ fn a_terminal_has_names_and_a_pipe_has_identifiers() {
         !technical.iter().any(|word| shown.contains(word)),
         "{shown}"
     );
-    mock.run(&["status"]).assert_success(&technical);
+    let piped = mock.run(&["status"]).out;
+    assert!(
+        piped.split_whitespace().eq(shown.split_whitespace()),
+        "{piped}{shown}"
+    );
+    mock.run(&["status", "--wide"]).assert_success(&technical);
     let drained = on_terminal(&mock.address, 120, &["drain", "app/beta"]);
     assert!(drained.starts_with("Phoenix on node-2 is"), "{drained}");
 }

@@ -31,7 +31,7 @@ fn without_quorum() -> StatusReply {
 fn node_2(before: &str, after: &str) -> MockState {
     MockState {
         status: cluster(before),
-        status_after_change: Some(cluster(after)),
+        after_changes: vec![vec![cluster(after)]],
         audit_head: vec![AuditPiece {
             node: "node-2".into(),
             ..AuditPiece::default()
@@ -87,7 +87,7 @@ fn the_wait_for_a_turn_outlasts_a_restart_an_election_and_a_lost_race() {
     });
     let ran = mock.run(&["patch", "--local", "--take-turns", "--yes"]);
     ran.assert_success(&["node-2 is empty"]);
-    ran.assert_err(&["node-3 is restarting", "no leader", "node-3 was first"]);
+    ran.assert_err(&["node-3 is restarting", "no quorum", "node-3 was first"]);
     assert_eq!(mock.count("SetStateRequest"), 1);
     assert_eq!(mock.count("force: true"), 0);
 }
@@ -159,7 +159,7 @@ fn the_status_notes_a_restart_beside_the_states_that_scripts_read() {
     mock.state().status.nodes[1].restarting = true;
     mock.state().status.nodes[1].state = "unreachable".into();
     mock.state().status.servers[1].status = "DOWN".into();
-    let out = mock.run(&["status"]).out;
+    let out = mock.run(&["status", "--wide"]).out;
     for state in ["unreachable", "DOWN"] {
         assert!(
             out.lines()

@@ -31,9 +31,9 @@ fn requests_are_retried_during_an_election() {
         });
         let ran = mock.run(words);
         ran.assert_code(0);
-        // These commands also fetch the status, and `drain` first looks up the names in its target.
+        // These commands also fetch the status, and `drain` also for its names, preview and progress.
         let asked = match words[0] {
-            "drain" => 5,
+            "drain" => 7,
             "move-leader" => 4,
             _ => 3,
         };
@@ -75,7 +75,7 @@ fn a_move_that_has_begun_outlasts_a_loss_of_quorum() {
 }
 
 #[test]
-fn status_starts_with_the_no_quorum_banner() {
+fn status_without_quorum_first_says_that_the_services_have_probably_stopped() {
     let mock = Mock::start(MockState {
         status: StatusReply {
             cut_off: "no quorum for 42 s: node-1 cannot reach the voters".into(),
@@ -84,14 +84,17 @@ fn status_starts_with_the_no_quorum_banner() {
         },
         ..MockState::default()
     });
-    let ran = mock.run(&["status"]);
+    let ran = mock.run(&["status", "--wide"]);
     ran.assert_code(9);
     let first = ran.out.lines().next().unwrap();
-    assert!(
-        first.starts_with("NO QUORUM since 2024-02-29 12:34:56Z")
-            && first.contains("): node-1 cannot reach the voters;")
-            && first.ends_with("the data below may be stale"),
-        "{first}"
+    assert_eq!(
+        first,
+        "CRITICAL: web has probably stopped: this node has no quorum"
+    );
+    assert_eq!(
+        ran.out.matches("cannot reach the voters").count(),
+        1,
+        "{ran:?}"
     );
     ran.assert_out(&[
         "leader     unknown (last known: node-1)",
@@ -107,6 +110,35 @@ fn status_starts_with_the_no_quorum_banner() {
     let ran = mock.run(&["status", "--check"]);
     let line = "CRITICAL: no quorum for 42 s: node-1 cannot reach the voters\n";
     ran.assert_exactly(2, line);
+
+    // The cluster has its quorum, but the states of the servers are as old as before.
+    mock.state().status.receives_leases = true;
+    let ran = mock.run(&["status"]);
+    assert!(ran.code == 9 && ran.out.starts_with("UNKNOWN: "), "{ran:?}");
+    mock.run(&["status", "--check"]).assert_code(3);
+}
+
+#[test]
+fn status_names_the_command_that_restarts_a_failed_service() {
+    let mock = Mock::with(|state| {
+        state.status = sample_status();
+        state.status.problems[0].failed_services = vec![FailedService {
+            node: "node-2".into(),
+            ports: vec![5555],
+        }];
+        let offer = |action: &str, port| Offer {
+            action: action.into(),
+            ports: vec![port],
+            ..Offer::default()
+        };
+        state.offers = vec![NodeOffers {
+            node: "node-2".into(),
+            offers: vec![offer("restart-other", 80), offer("restart-spoc", 5555)],
+            ..NodeOffers::default()
+        }];
+    });
+    mock.run(&["status"])
+        .assert_success(&["command  ha-cli run node-2 restart-spoc"]);
 }
 
 #[test]
@@ -173,13 +205,13 @@ fn node_table_fits_80_columns_and_marks_the_vip_owner() {
         let table = out.lines().skip_while(|l| !l.starts_with("NODE"));
         table.take(4).map(str::to_owned).collect::<Vec<_>>()
     };
-    let table = nodes(&mock.run(&["status"]).out);
+    let table = nodes(&mock.run(&["status", "--wide"]).out);
     assert!(table[0].contains("VIP"), "{table:#?}");
     assert!(table.iter().all(|l| l.len() <= 80), "{table:#?}");
     mock.run(&["member", "list"]).assert_out(&["01234567"]);
     status.nodes[1].fence = "address lifetime".into();
     mock.state().status = status;
-    let table = nodes(&mock.run(&["status"]).out);
+    let table = nodes(&mock.run(&["status", "--wide"]).out);
     assert!(
         table[2].ends_with("address lifetime"),
         "if one fence differs, all are shown: {table:#?}"

@@ -14,14 +14,25 @@ fn healthy() -> StatusReply {
     status.nodes[2].state = "follower".into();
     status.nodes[2].voter = true;
     status.servers[1].status = "MAINT".into();
+    status.servers[1].own_admin = "maint".into();
     for server in &mut status.servers {
         server.node = "node-2".into();
     }
     status
 }
 
+fn drained() -> StatusReply {
+    let mut status = healthy();
+    status.nodes[1].admin = "drain".into();
+    status.servers[0].sessions = 0;
+    status
+}
+
 fn mock() -> Mock {
-    Mock::with(|state| state.status = healthy())
+    Mock::with(|state| {
+        state.status = healthy();
+        state.after_changes = vec![vec![drained()], vec![healthy()]];
+    })
 }
 
 /// The index of the first request that contains `text`.
@@ -116,11 +127,10 @@ fn a_command_that_fails_or_takes_too_long_leaves_the_node_drained() {
 
 #[test]
 fn a_node_that_does_not_come_back_stays_drained() {
-    let mut gone = healthy();
+    let mut gone = drained();
     gone.nodes[1].state = "unreachable".into();
-    let mock = Mock::with(|state| {
-        state.next_statuses = vec![healthy(), healthy(), healthy(), healthy(), gone]
-    });
+    let mock = mock();
+    mock.state().after_changes = vec![vec![gone]];
     let ran = restart(&mock, "true", &["--back-within", "1s"]);
     ran.assert_failure(3, &["node-2 remains drained"]);
     stays_drained(&mock);
@@ -145,6 +155,7 @@ fn lock_held_by_another_user_prevents_the_run() {
 fn status_without_a_leader_does_not_end_a_drain() {
     let mut alone = healthy();
     (alone.answered_by, alone.servers[0].sessions) = ("node-3".into(), 0);
+    alone.servers[0].own_admin = "drain".into();
     let mock = Mock::start(MockState {
         status: alone,
         set_state: SetStateReply {
@@ -160,12 +171,12 @@ fn status_without_a_leader_does_not_end_a_drain() {
 /// If the drain does not move the VIP, leadership is transferred before the command runs.
 #[test]
 fn leadership_moves_between_the_drain_and_the_command() {
-    let mut leads = healthy();
+    let mut leads = drained();
     leads.leader = "node-2".into();
     leads.holder = "node-2".into();
     leads.answered_by = "node-2".into();
-    let mock = Mock::with(|state| state.next_statuses = vec![leads; 4]);
-    mock.state().next_statuses.push(healthy());
+    let mock = mock();
+    mock.state().after_changes[0] = vec![leads.clone(), leads, drained()];
     let ran = restart(&mock, "true", &[]);
     ran.assert_code(0);
     let asked = mock.state().requests.clone();

@@ -8,36 +8,47 @@ use crate::common::{
 
 #[test]
 fn state_requests_carry_all_options() {
-    let mock = Mock::with(|state| state.set_state.servers = vec!["app/alpha".into()]);
+    let mock = Mock::with(|state| state.status = with_alpha("drain", 0));
+    let last_change = |parts: &[&str]| {
+        let requests = mock.state().requests.clone();
+        let last = requests
+            .iter()
+            .rfind(|r| r.starts_with("SetState"))
+            .unwrap();
+        assert!(parts.iter().all(|part| last.contains(part)), "{last}");
+    };
     let all = [
         "drain",
         "app/alpha",
         "--deadline",
         "30m",
-        "--sticky",
-        "move",
         "--then",
         "maintenance",
         "--reason",
         "paper jam",
     ];
     assert_eq!(mock.run(&all).code, 0);
-    mock.assert_last_request(&[
+    last_change(&[
         "deadline_ms: 1800000",
         "sticky: \"move\"",
         "then: \"maintenance\"",
         "reason: \"paper jam\"",
         "force: false",
     ]);
-    assert_eq!(mock.run(&["maintenance", "node-1", "--force"]).code, 0);
-    mock.assert_last_request(&["state: \"maint\"", "force: true"]);
-    let (code, value) = mock.json(&["ready", "node-1"]);
+    assert_eq!(
+        mock.run(&["maintenance", "node-1", "--force", "--now"])
+            .code,
+        0
+    );
+    last_change(&["state: \"maint\"", "force: true"]);
+    let (code, value) = mock.json(&["ready", "app/alpha"]);
     assert_eq!((code, &value["servers"][0]), (0, &"app/alpha".into()));
 }
 
 #[test]
 fn a_drain_without_a_vip_says_that_it_stops_no_traffic() {
-    let mock = Mock::with(|state| state.status.virtual_ips.clear());
+    let mock = Mock::with(|state| state.status = sample_status());
+    mock.state().status.virtual_ips.clear();
     let ran = mock.run(&["drain", "node-1"]);
     ran.assert_code(0);
     ran.assert_err(&["carries none of the traffic of node-1"]);
@@ -64,9 +75,9 @@ fn drain_reports_that_sticky_clients_remain() {
         state.status = with_alpha("drain", 0);
         state.set_state.sticky_clients = 12;
     });
-    let advice = "12 sticky clients can still connect to node-1";
-    for words in [&["drain", "node-1"][..], &["drain", "node-1", "--wait"]] {
-        let ran = mock.run(words);
+    let advice = "12 sticky clients can still connect to app/alpha";
+    for wait in [&[][..], &["--wait"]] {
+        let ran = mock.run(&[&["drain", "app/alpha", "--sticky", "honour"], wait].concat());
         ran.assert_code(0);
         assert!(ran.out.contains(advice), "{}", ran.out);
     }
@@ -123,16 +134,14 @@ fn override_and_weight_requests_match_the_arguments() {
 
 #[test]
 fn a_drain_is_followed_to_its_end() {
-    // The first of these statuses is fetched before the request.
     let mock = draining(vec![
-        with_alpha("ready", 3),
         with_alpha("drain", 3),
         with_alpha("drain", 1),
         with_alpha("drain", 0),
     ]);
     let ran = mock.run(&["drain", "app/alpha", "--wait"]);
     ran.assert_code(0);
-    ran.assert_err(&["3 sessions left (app/alpha)", "1 session left"]);
+    ran.assert_err(&["draining; open sessions: 3", "draining; open sessions: 1"]);
     ran.assert_out(&["app/alpha is drained after"]);
 
     let mock = draining(vec![with_alpha("drain", 3), with_alpha("drain", 0)]);
@@ -163,7 +172,7 @@ fn a_drain_that_cuts_sessions_at_its_deadline_is_3() {
 fn wait_timeout_exits_3_and_reports_the_pending_operation() {
     let mock = draining(vec![with_alpha("drain", 3)]);
     let ran = mock.run(&["drain", "app/alpha", "--wait=300ms"]);
-    ran.assert_failure(3, &["continues", "ha-cli ready app/alpha"]);
+    ran.assert_failure(3, &["continues", "ha-cli return app/alpha"]);
 }
 
 #[test]
@@ -180,7 +189,7 @@ fn ctrl_c_while_waiting_is_5() {
         .args(["drain", "app/alpha", "--wait"])
         .spawn()
         .unwrap();
-    while mock.state().requests.len() < 4 {
+    while mock.state().requests.len() < 6 {
         std::thread::yield_now();
     }
     signal(&child, libc::SIGINT);
@@ -193,6 +202,10 @@ fn waiting_for_ready_and_for_maintenance() {
     let mut status = with_alpha("ready", 0);
     status.servers[0].status = "DOWN 1/2".into();
     let mock = draining(vec![status, with_alpha("ready", 0)]);
+    mock.state().status = with_alpha("maint", 0);
+    mock.state()
+        .after_changes
+        .push(vec![with_alpha("drain", 1)]);
     let ran = mock.run(&["ready", "app/alpha", "--wait"]);
     ran.assert_exactly(0, "app/alpha is ready\n");
     let ran = mock.run(&["maintenance", "app/alpha", "--wait=300ms"]);
@@ -283,13 +296,10 @@ fn drain_with_then_waits_for_the_final_state() {
         "20s",
         "--wait",
     ]);
-    ran.assert_success(&["no sessions were interrupted"]);
-    // The lookup of the names and the request itself are not polls.
-    let polls = mock.state().requests.len() - 2;
-    assert_eq!(polls, 4, "it waits for the Raft log");
+    ran.assert_success(&["no job was interrupted"]);
     assert!(
-        !ran.err.contains("0 sessions left, deadline"),
-        "no sessions will be closed: {ran:?}"
+        mock.state().next_statuses.is_empty(),
+        "it waits for the Raft log"
     );
 }
 
@@ -322,16 +332,16 @@ fn ended(end: &str, mut status: StatusReply) -> StatusReply {
     status
 }
 
-fn draining(mut next_statuses: Vec<StatusReply>) -> Mock {
-    // The command first looks up the names in its target.
-    next_statuses.insert(0, sample_status());
+/// A cluster that shows these statuses after the first change.
+fn draining(statuses: Vec<StatusReply>) -> Mock {
     let set_state = SetStateReply {
         servers: vec!["app/alpha".into()],
         began_ms: 17,
         ..SetStateReply::default()
     };
     Mock::start(MockState {
-        next_statuses,
+        status: sample_status(),
+        after_changes: vec![statuses],
         set_state,
         ..MockState::default()
     })
@@ -342,6 +352,7 @@ fn draining(mut next_statuses: Vec<StatusReply>) -> Mock {
 fn lost_reply_is_retried_with_the_same_request_id() {
     let mut status = sample_status();
     status.nodes[0].order = 7;
+    status.nodes[0].admin = "drain".into();
     status.config_version = 12;
     let node = status.nodes[0].name.clone();
     let file = tempfile::NamedTempFile::new().unwrap();

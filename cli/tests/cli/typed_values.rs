@@ -30,7 +30,7 @@ fn a_detached_optional_value_is_named() {
 
 #[test]
 fn yes_is_a_global_option() {
-    let mock = Mock::new();
+    let mock = Mock::with(|state| state.status = crate::common::sample_status());
     for line in [
         "member list --yes",
         "maintenance node-2 --at now --for 2h --yes",

@@ -15,7 +15,7 @@ fn the_help_fits_one_screen() {
 fn an_example_stays_on_one_line() {
     let help = on_terminal("", 40, &["help", "drain"]);
     assert!(
-        help.contains("ha-cli drain node-2 --deadline 30m --then maintenance"),
+        help.contains("ha-cli drain spoc/server-1 --deadline 30m --reason upgrade"),
         "{help}"
     );
 }
@@ -25,6 +25,7 @@ fn only_a_terminal_gets_folded_lines() {
     let mock = Mock::with(|state| {
         state.status = sample_status();
         state.status.nodes[0].address = "print-server-1.berlin.example.org:7400".into();
+        state.status.servers[0].reason = "the disks are being replaced".into();
     });
     let widest = |text: &str| text.lines().map(|line| line.chars().count()).max().unwrap();
     for line in [

@@ -8,7 +8,8 @@ use ha_proto::AdminMode;
 use ha_proto::control::{Condition, DrillNode, DrillSurveyReply, StatusReply};
 use serde::{Deserialize, Serialize};
 
-use crate::health::is_healthy;
+use crate::health::{is_healthy, state_of};
+use crate::states::{enforced_usability, of_server};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Step {
@@ -110,30 +111,30 @@ pub(super) fn health_problem(status: &StatusReply) -> Option<String> {
     }
     for node in &status.nodes {
         if !is_healthy(status, node) {
-            return Some(format!("{} is {}", node.name, node.state));
+            return Some(format!("{} is {}", node.name, state_of(node)));
         }
         if node.admin() != AdminMode::Ready {
             return Some(format!("{} is in the state {}", node.name, node.admin));
         }
     }
-    if status
-        .endures
-        .as_ref()
-        .is_none_or(|tolerance| tolerance.deaths == 0)
-    {
-        return Some("the fault tolerance is 0, so losing one node can cause an outage".to_owned());
+    // A drill stops no application, so a service may have a single server.
+    match &status.endures {
+        Some(tolerance) if !tolerance.weaknesses.is_empty() => None,
+        Some(tolerance) if tolerance.deaths > 0 => {
+            let loses_quorum = tolerance.deaths == tolerance.without_quorum;
+            (loses_quorum && status.nodes.len() > 2)
+                .then(|| "losing one node can cost the quorum".to_owned())
+        }
+        _ => Some("the fault tolerance is 0, so losing one node can cause an outage".to_owned()),
     }
-    let loses_quorum = status
-        .endures
-        .as_ref()
-        .is_some_and(|t| t.deaths == t.without_quorum);
-    (loses_quorum && status.nodes.len() > 2)
-        .then(|| "losing one node can cost the quorum".to_owned())
 }
 
 /// The paths of the servers that accept no clients.
 pub(super) fn idle_servers(status: &StatusReply) -> Vec<String> {
-    let idle = status.servers.iter().filter(|s| !s.serves_clients());
+    let idle = status
+        .servers
+        .iter()
+        .filter(|s| !enforced_usability(s).works());
     idle.map(|s| s.path()).collect()
 }
 
@@ -142,8 +143,12 @@ pub(super) fn lost_server(idle: &[String], now: &StatusReply) -> Option<String> 
     let lost = now
         .servers
         .iter()
-        .find(|s| !s.serves_clients() && !idle.contains(&s.path()))?;
-    Some(format!("server {} is {}", lost.path(), lost.status))
+        .find(|s| !enforced_usability(s).works() && !idle.contains(&s.path()))?;
+    Some(format!(
+        "server {} is {}",
+        lost.path(),
+        of_server(now, lost).1.to_lowercase()
+    ))
 }
 
 impl Plan {

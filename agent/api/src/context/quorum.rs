@@ -9,7 +9,7 @@ use ha_core::base::units::millis;
 use ha_core::control::availability::Serving;
 use ha_core::control::conditions::serving_without_quorum;
 use ha_core::control::controller::{
-    CheckReport, Controller, FaultTolerance, NodeReport, RaftRole, RaftStatus, Urgency,
+    CheckReport, Controller, FaultTolerance, NodeReport, RaftRole, RaftStatus, Standing, Urgency,
 };
 use ha_core::control::failover_report::ClockReading;
 use ha_core::control::lease::VoterSets;
@@ -374,6 +374,7 @@ pub(crate) struct ControllerStatus {
     pub(crate) routes: LazyLock<Routes, Box<dyn FnOnce() -> Routes + Send>>,
     pub(crate) me: NodeId,
     pub(crate) fault_tolerance: Option<FaultTolerance>,
+    pub(crate) standings: BTreeMap<NodeId, Standing>,
     /// Filled in from consensus.
     pub(crate) has_lost_its_log: BTreeSet<NodeId>,
     /// Unreachable nodes whose agents report that they are fenced.
@@ -402,6 +403,7 @@ impl ControllerStatus {
             serving: c.serving(now),
             me: c.me(),
             fault_tolerance: c.fault_tolerance(now),
+            standings: c.standings(now),
             has_lost_its_log: BTreeSet::new(),
             fenced: BTreeSet::new(),
             contact: VoterContact::of(now, c),

@@ -2,8 +2,8 @@
 //! that `methods` marks as `custom`.
 
 use super::guard::{DIRECTORY_SESSION, FORWARDED, NAMED, principal};
-use super::kind_of;
 use super::web_ui::{WebStream, WebUiHandle};
+use super::{kind_of, maintenance};
 use crate::api::Api;
 use crate::context::Destination;
 use crate::error::{ErrorKind, RequestError};
@@ -204,7 +204,7 @@ impl ControlService {
     ) -> Result<(Option<MemberClient<'a>>, Destination), Status> {
         let cx = &self.api.cx;
         if origin.is_local_admin() && cx.is_survivor() && cx.quorum_loss().await.is_some() {
-            return Ok((None, Destination::Memory));
+            return Ok((None, Destination::Survivor));
         }
         Ok((self.leader(origin).await?, Destination::RaftLog))
     }
@@ -322,6 +322,38 @@ impl ControlService {
             }
         }
         Ok(Response::new(self.api.status.status(r).await?))
+    }
+
+    /// Like a `survivor` row, but the handler needs the status.
+    pub(super) async fn maintain_on_owner(
+        &self,
+        origin: &Origin,
+        r: pb::MaintainRequest,
+    ) -> RpcResult<pb::MaintainReply> {
+        let (leader, to) = self.leader_or_survivor(origin).await?;
+        if let Some(leader) = leader {
+            return forward(&leader, "Maintain", origin, r).await;
+        }
+        let status = self.api.status.status(pb::StatusRequest {}).await?;
+        let reply = maintenance::run(&self.api.cx, &status, &r, to).await?;
+        Ok(Response::new(reply))
+    }
+
+    /// Falls back to the best status, so that a page can say that no leader answers.
+    pub(super) async fn best_preview(
+        &self,
+        origin: &Origin,
+        r: pb::MaintainRequest,
+    ) -> RpcResult<pb::MaintainReply> {
+        if let Ok(Some(owner)) = self.owner(origin).await
+            && let call = forward(&owner, "PreviewMaintenance", origin, r.clone())
+            && let Ok(Ok(reply)) = tokio::time::timeout(STATUS_WITHIN, call).await
+        {
+            return Ok(reply);
+        }
+        let status = self.best_status(origin, pb::StatusRequest {}).await?;
+        let reply = maintenance::preview(&self.api.cx, status.get_ref(), &r).await?;
+        Ok(Response::new(reply))
     }
 
     /// Falls back to this node's data only after a lasting loss of quorum.

@@ -142,6 +142,8 @@ methods! {
     Numbers numbers(NumbersRequest) -> NumbersReply: MEMBER unattributed custom receive_counters;
 
     // Maintenance
+    Maintain maintain(MaintainRequest) -> MaintainReply: OPERATOR change custom maintain_on_owner;
+    PreviewMaintenance preview_maintenance(MaintainRequest) -> MaintainReply: VIEWER read custom best_preview;
     SetState set_state(SetStateRequest) -> SetStateReply: OPERATOR change survivor admin::set_state;
     Adjust adjust(AdjustRequest) -> AdjustReply: OPERATOR change survivor admin::adjust;
     Lock lock(LockRequest) -> TrustReply: OPERATOR change leader admin::lock;

@@ -103,6 +103,8 @@ const CELLS: &str = "
     Control/WebUiOnNode       -----m---
     Control/PageLink          -voal-VOA
     Control/Page              -voal-VOA
+    Control/Maintain          --oal--OA
+    Control/PreviewMaintenance -voal-VOA
     Control/SetState          --oal--OA
     Control/Adjust            --oal--OA
     Control/Unbind            --oal--OA

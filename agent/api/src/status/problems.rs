@@ -67,6 +67,7 @@ pub(super) fn group(
         grouping.restarting_nodes();
         grouping.hangs();
         grouping.servers();
+        grouping.last_spare();
         grouping.connectivity();
         grouping.full_frontends();
         grouping.unchecked_routes();

@@ -159,6 +159,8 @@ async fn the_leader_drops_a_local_change_whose_target_has_changed() {
         cluster
             .consensus(3)
             .change_locally(&command.stamp(Timestamp(1), "root"))
+            .await
+            .unwrap()
             .unwrap();
     }
     admin.set_state(state("app/a", "maint")).await.unwrap();

@@ -73,7 +73,7 @@ async fn a_reboot_of_the_owner_tells_programs_but_no_person() {
     assert!(sent(&cluster, WEBHOOK).contains(&"node-down".to_owned()));
     cluster.set_failing([10, 0, 0, 1].into(), true);
     sleep(15 * SECOND).await;
-    assert_eq!(sent(&cluster, MAIL), ["health"]);
+    assert_eq!(sent(&cluster, MAIL), ["health", "redundancy-lost"]);
 }
 
 #[tokio::test(start_paused = true)]

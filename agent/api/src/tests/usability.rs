@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::test_cluster::PausedClock;
-use ha_admin_client::redundancy::{Fallback, FaultTolerance};
+use ha_admin_client::redundancy::Fallback;
 use ha_admin_client::states::{self, Tone};
 use ha_core::routing::balance::open_to_new_clients;
 use ha_node::environment::Clock as _;
@@ -55,10 +55,7 @@ async fn assert_agreement(cluster: &TestCluster, listens: bool, seconds: u32) ->
         serves = listens && open_to_new_clients(&view.routes.backends[0]).contains(&1);
         let status = cluster.status(1).await;
         let b = &status.servers[1];
-        let vip = pb::Endurance {
-            deaths: 1,
-            ..Default::default()
-        };
+        let tolerance = status.endures.clone().unwrap();
         for (reader, counts_on_b) in [
             ("count", states::usability(b).works()),
             ("badge", states::of_server(&status, b).0 == Tone::Good),
@@ -66,7 +63,11 @@ async fn assert_agreement(cluster: &TestCluster, listens: bool, seconds: u32) ->
                 "dialog",
                 matches!(Fallback::of(&status, "app", &[b]), Fallback::Servers(_)),
             ),
-            ("tolerance", FaultTolerance::of(&status, &vip).nodes == 1),
+            ("tolerance", tolerance.weaknesses.is_empty()),
+            (
+                "check",
+                ha_proto::plugin_line(&status).contains(" servers=2;"),
+            ),
             ("guard", set_state(cluster, "app/a", "drain").await),
         ] {
             assert_eq!(counts_on_b, serves, "{reader} after {second} s: {b:?}");

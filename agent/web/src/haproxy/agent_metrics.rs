@@ -43,7 +43,7 @@ pub(super) fn cluster(metrics: &mut Metrics<'_>, status: &pb::StatusReply) {
     );
     one(
         "health_state",
-        "Result of `ha-cli status --check` on this node: 0 OK, 1 warning, 2 critical.",
+        "Result of `ha-cli status --check` on this node: 0 OK, 1 warning, 2 critical, 3 unknown.",
         &[],
         f64::from(Health::of(Verdict::of(s).service) as u8),
     );
@@ -210,7 +210,7 @@ pub(super) fn cluster(metrics: &mut Metrics<'_>, status: &pb::StatusReply) {
     if let Some(tolerance) = &s.endures {
         one(
             "failure_tolerance",
-            "Number of voters that can fail without causing an outage.",
+            "Number of nodes that can fail without causing an outage of a service.",
             &[],
             f64::from(tolerance.deaths),
         );

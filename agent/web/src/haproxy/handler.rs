@@ -121,7 +121,7 @@ async fn check(client: Client) -> TextResponse {
         Err(error) => (Service::Unknown, said(Service::Unknown, error.message())),
     };
     let mut response = kind("text/plain; charset=utf-8", line + "\n");
-    if Health::of(service) == Health::Critical {
+    if matches!(Health::of(service), Health::Critical | Health::Unknown) {
         *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
     }
     response

@@ -1,15 +1,18 @@
 //! Confirms and executes an action on a server or a node, and shows the progress of patching.
 
 use crate::actions::Action;
-use crate::form::encoded;
+use crate::form::{Form, encoded};
 use crate::live::is_access_denied;
 use crate::request::PageRequest;
 use crate::response::{self, HttpResponse, status_of};
 use crate::view::fields::{FieldError, Fields};
 use crate::view::{self, Confirmation, Frame};
+use ha_admin_client::maintenance::{Action as Operation, is_in_maintenance};
 use ha_admin_client::names::Names;
 use ha_core::base::text::printable;
-use ha_proto::control::{StatusReply, StatusRequest};
+use ha_proto::control::{
+    MaintainRefusal, MaintainReply, MaintainRequest, MaintainStart, StatusReply, StatusRequest,
+};
 use ha_proto::{CONFIRM, FORCE, HINT, Machine};
 use http::StatusCode;
 use tonic::{Code, Status};
@@ -18,64 +21,73 @@ pub async fn confirm(request: &PageRequest<'_>) -> Result<HttpResponse, Status> 
     if request.form.get("do") == view::restart::WORD {
         return super::restart::confirm(request).await;
     }
-    let status = status(request).await?;
-    let (action, mut confirmation) = confirmation(request, &status)?;
     let mut values = request.form.clone();
-    if action == Action::Patch {
+    if action(request)? == Action::Patch {
         values.set("deadline", "30m");
         values.set("reason", "patching");
     }
-    confirmation.fields = action.fields(
-        &status,
-        Fields {
-            values: &values,
-            errors: &[],
-        },
-    );
+    let confirmation = confirmation(request, &values, &[]).await?;
     Ok(page(request, StatusCode::OK, &confirmation))
 }
 
-/// If the agent refuses the action, the confirmation is shown again with the reason.
+/// If the agent refuses the action, the confirmation is shown again with the present state.
 pub async fn execute(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
     if request.form.get("do") == view::restart::WORD {
         return super::restart::execute(request).await;
     }
-    let (status, values) = (status(request).await?, request.form);
-    let (action, mut confirmation) = confirmation(request, &status)?;
+    let action = action(request)?;
     let asked = Some(request.asked()?);
     let error = match action
-        .execute(&mut request.caller.client(), &status, values, asked)
+        .execute(&mut request.caller.client(), request.form, asked)
         .await
     {
         Ok(next) => return Ok(response::see_other(&next)),
         Err(error) if is_access_denied(&error) => return Err(error),
         Err(error) => error,
     };
-    let hint = error.metadata().get(HINT).and_then(|h| h.to_str().ok());
-    confirmation.overrule = match hint {
-        Some(CONFIRM) => Some("yes"),
-        Some(FORCE) if matches!(action, Action::Patch | Action::Drain | Action::Maintenance) => {
-            Some("force")
-        }
-        _ => None,
-    };
-    let message = Names::of(&status).in_text(error.message());
-    let mut errors = Vec::new();
     if error.code() == Code::InvalidArgument && !action.text_field().is_empty() {
-        errors.push(FieldError::new(action.text_field(), error.message()));
-    } else if hint == Some(FORCE) {
-        confirmation.refused = guard_refusal(&message, confirmation.overrule.is_some());
-    } else {
-        confirmation.refused = message;
+        let errors = [FieldError::new(action.text_field(), error.message())];
+        let confirmation = confirmation(request, request.form, &errors).await?;
+        return Ok(page(request, status_of(&error), &confirmation));
     }
-    confirmation.fields = action.fields(
-        &status,
-        Fields {
-            values,
-            errors: &errors,
-        },
-    );
+    let mut confirmation = confirmation(request, request.form, &[]).await?;
+    let seen = request.form.get("order").parse();
+    let hint = error.metadata().get(HINT).and_then(|h| h.to_str().ok());
+    if seen.is_ok_and(|seen: u64| seen < confirmation.order) && hint.is_none() {
+        confirmation.refused = format!(
+            "Its state has changed since you opened this page. Check the effects again. {}",
+            confirmation.refused
+        );
+    } else if confirmation.refused.is_empty() {
+        let can_overrule = action.request(request.form)?.is_some();
+        let mut refusal = MaintainRefusal {
+            text: error.message().to_owned(),
+            ..MaintainRefusal::default()
+        };
+        match hint {
+            Some(FORCE) if can_overrule => refusal.overrule = "force".to_owned(),
+            Some(FORCE) => refusal.text = guard_refusal(&refusal.text, false),
+            Some(CONFIRM) => refusal.overrule = "yes".to_owned(),
+            _ => {}
+        }
+        refuse(&mut confirmation, &refusal, &status(request).await?);
+    }
     Ok(page(request, status_of(&error), &confirmation))
+}
+
+fn refuse(confirmation: &mut Confirmation, refusal: &MaintainRefusal, status: &StatusReply) {
+    let text = Names::of(status).in_text(&refusal.text);
+    (confirmation.refused, confirmation.overrule) = match refusal.overrule.as_str() {
+        "force" => (guard_refusal(&text, true), Some("force")),
+        "yes" => {
+            let cause = view::edit::sentence(&text);
+            (
+                format!("{cause} Return or repair that server first, or select “Proceed anyway”."),
+                Some("yes"),
+            )
+        }
+        _ => (view::edit::sentence(&text), None),
+    };
 }
 
 /// A guard's message is `cause: remedy`, and its remedy is written for the command line.
@@ -92,21 +104,47 @@ pub(super) fn guard_refusal(message: &str, can_overrule: bool) -> String {
 }
 
 pub async fn progress(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
-    let (status, target) = (status(request).await?, request.parts.concat());
-    let machine = Machine::find(&status, &target).ok_or_else(|| unknown(&target))?;
-    let (title, poll) = (
-        format!("Patch {}", machine.name),
-        format!("/patch/{}", encoded(&machine.name)),
-    );
+    let form = request.form;
+    let status = status(request).await?;
+    let target = request.parts.concat();
+    let named = Operation::from_word(form.get("do"));
+    // A link from another page does not know what has taken the machine out.
+    let is_patched = Machine::find(&status, &target).is_some_and(|m| is_in_maintenance(&m));
+    let operation = named.unwrap_or(if is_patched {
+        Operation::Patch
+    } else {
+        Operation::Drain
+    });
+    let started = MaintainStart {
+        began_ms: form.get("began").parse().unwrap_or(0),
+        ..MaintainStart::default()
+    };
+    let mut asked = MaintainRequest {
+        sticky: form.get("sticky").to_owned(),
+        ..operation.on(&target)
+    };
+    let poll = match named {
+        Some(_) => view::patch::url(&asked, &started),
+        None => format!("/patch/{}", encoded(&target)),
+    };
+    asked.started = Some(started);
+    let reply = preview(request, asked).await?;
+    let title = format!("Progress of {}", Names::of(&status).in_text(&reply.target));
     let frame = Frame {
         poll: &poll,
         auto_reload: true,
         ..request.caller.frame(&title, "/")
     };
-    Ok(response::page(
-        StatusCode::OK,
-        view::patch::progress(frame, &machine, &status),
-    ))
+    let page = view::patch::progress(frame, operation, &reply, &status);
+    Ok(response::page(StatusCode::OK, page))
+}
+
+pub(super) async fn preview(
+    request: &PageRequest<'_>,
+    asked: MaintainRequest,
+) -> Result<MaintainReply, Status> {
+    let mut client = request.caller.client();
+    Ok(client.preview_maintenance(asked).await?.into_inner())
 }
 
 pub(super) async fn status(request: &PageRequest<'_>) -> Result<StatusReply, Status> {
@@ -118,15 +156,36 @@ pub(super) async fn status(request: &PageRequest<'_>) -> Result<StatusReply, Sta
         .into_inner())
 }
 
-fn confirmation(
+fn action(request: &PageRequest<'_>) -> Result<Action, Status> {
+    Action::parse(request.form.get("do")).ok_or_else(|| Status::not_found("Unknown action."))
+}
+
+async fn confirmation(
     request: &PageRequest<'_>,
-    status: &StatusReply,
-) -> Result<(Action, Confirmation), Status> {
-    let action = Action::parse(request.form.get("do"));
-    let action = action.ok_or_else(|| Status::not_found("Unknown action."))?;
-    let target = request.form.get("target");
-    let confirmation = action.confirmation(target, status, request.id()?);
-    Ok((action, confirmation.ok_or_else(|| unknown(target))?))
+    values: &Form,
+    errors: &[FieldError],
+) -> Result<Confirmation, Status> {
+    let action = action(request)?;
+    let target = values.get("target");
+    let status = status(request).await?;
+    // The page must offer its check box again, and must not fail over a field that it has to show.
+    let mut plain = values.clone();
+    plain.retain(|name| {
+        !["yes", "force", "reason", "order"].contains(&name)
+            && (name != "deadline" || errors.is_empty())
+    });
+    let answer = match action.request(&plain)? {
+        Some(asked) => preview(request, asked).await?,
+        None => action
+            .preview(target, &status)
+            .ok_or_else(|| unknown(target))?,
+    };
+    let mut confirmation = action.confirmation(target, &answer, &status, request.id()?);
+    confirmation.fields = action.fields(&status, Fields { values, errors });
+    if let Some(refusal) = &answer.refusal {
+        refuse(&mut confirmation, refusal, &status);
+    }
+    Ok(confirmation)
 }
 
 pub(super) fn unknown(target: &str) -> Status {

@@ -1,86 +1,64 @@
 //! Schedules and cancels the maintenance windows of a machine.
 
-use super::change::{status, unknown};
+use super::change::{preview, status};
 use crate::form::Form;
 use crate::live::is_access_denied;
 use crate::request::PageRequest;
 use crate::response::{self, HttpResponse, status_of};
 use crate::view::fields::{FieldError, Fields};
 use crate::view::schedule;
-use ha_admin_client::schedule::{cancel_target, windows_of};
+use ha_admin_client::maintenance::{self, Action};
 use ha_config::time_text;
 use ha_core::base::units::{millis, parse_duration};
-use ha_proto::Machine;
-use ha_proto::control::{PlanRequest, StatusReply};
+use ha_proto::control::MaintainRequest;
 use http::StatusCode;
-use tonic::Status;
+use tonic::{Request, Status};
+
+const DEFAULTS: &str = "for=2h&drain=30m&reason=patching";
 
 pub async fn show(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
-    let status = status(request).await?;
-    let values = Form::read("for=2h&drain=30m&reason=patching");
-    let fields = Fields {
-        values: &values,
-        errors: &[],
-    };
-    page(request, &status, StatusCode::OK, fields)
+    page(request, StatusCode::OK, &Form::read(DEFAULTS), &[]).await
 }
 
 /// A window replaces one that it overlaps, so the form needs no idempotency key.
 pub async fn submit(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
-    let status = status(request).await?;
-    let machine = machine(request, &status)?;
-    let refuse = |code, error| {
-        let fields = Fields {
-            values: request.form,
-            errors: &[error],
-        };
-        page(request, &status, code, fields)
-    };
-    let window = match read(request.form, request.host.wall().0) {
-        Ok(window) => window,
-        Err(error) => return refuse(StatusCode::BAD_REQUEST, error),
-    };
-    for target in machine.targets() {
-        let change = PlanRequest {
-            target,
-            ..window.clone()
-        };
-        match request.caller.client().plan(change).await {
-            Ok(_) => {}
-            Err(error) if is_access_denied(&error) => return Err(error),
-            Err(error) => return refuse(status_of(&error), FieldError::new("", error.message())),
-        }
+    match read(request.form, request.host.wall().0) {
+        Ok(window) => send(request, window, request.form).await,
+        Err(error) => page(request, StatusCode::BAD_REQUEST, request.form, &[error]).await,
     }
-    Ok(response::see_other(&schedule::url(&machine.name)))
 }
 
-/// The form names the window's start, so that a repetition does not cancel the next window.
+/// The form names the window's start, so that a repetition does not cancel the next window. It is
+/// refused if the window has begun since, because its label did not say that the machine returns.
 pub async fn cancel(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
-    let status = status(request).await?;
-    let machine = machine(request, &status)?;
     let form = request.form;
-    // A node with servers that are given by address has two windows with that start.
-    let mut windows = windows_of(&status, &machine.name);
-    windows.retain(|w| form.get("from").parse() == Ok(w.from_ms));
-    // A second request with the same key would only get the first one's reply.
-    let mut asked = Some(request.asked()?);
-    for target in windows
-        .iter()
-        .filter_map(|window| cancel_target(&status, window))
-    {
-        let change = PlanRequest {
-            target,
-            cancel: true,
-            asked: asked.take(),
-            ..PlanRequest::default()
-        };
-        request.caller.client().plan(change).await?;
+    let change = MaintainRequest {
+        from_ms: form.get("from").parse().unwrap_or(u64::MAX),
+        expect_order: form.get("order").parse().ok(),
+        asked: Some(request.asked()?),
+        ..Action::CancelWindow.on("")
+    };
+    send(request, change, &Form::read(DEFAULTS)).await
+}
+
+async fn send(
+    request: &PageRequest<'_>,
+    mut change: MaintainRequest,
+    values: &Form,
+) -> Result<HttpResponse, Status> {
+    change.target = request.parts.concat();
+    match maintenance::call(request.caller.client(), Request::new(change)).await {
+        Ok(reply) => Ok(response::see_other(&schedule::url(&reply.get_ref().target))),
+        Err(error) if is_access_denied(&error) => Err(error),
+        Err(error) => {
+            let errors = [FieldError::new("", error.message())];
+            page(request, status_of(&error), values, &errors).await
+        }
     }
-    Ok(response::see_other(&schedule::url(&machine.name)))
 }
 
 /// There is no default zone, because a guess could take the machine out at the wrong hour.
-fn read(form: &Form, now_ms: u64) -> Result<PlanRequest, FieldError> {
+fn read(form: &Form, now_ms: u64) -> Result<MaintainRequest, FieldError> {
     let zone = ha_config::zone::named(form.get("zone")).ok_or_else(|| {
         FieldError::new(
             "zone",
@@ -94,33 +72,29 @@ fn read(form: &Form, now_ms: u64) -> Result<PlanRequest, FieldError> {
             .map(millis)
             .map_err(|error| FieldError::new(name, error.to_string()))
     };
-    Ok(PlanRequest {
+    Ok(MaintainRequest {
         from_ms,
         lasts_ms: duration("for")?,
         drain_ms: duration("drain")?,
         reason: form.get("reason").to_owned(),
-        ..PlanRequest::default()
+        ..Action::Window.on("")
     })
 }
 
-fn machine<'a>(request: &PageRequest<'_>, status: &'a StatusReply) -> Result<Machine<'a>, Status> {
-    let target = request.parts.concat();
-    Machine::find(status, &target).ok_or_else(|| unknown(&target))
-}
-
-fn page(
+async fn page(
     request: &PageRequest<'_>,
-    status: &StatusReply,
     code: StatusCode,
-    fields: Fields<'_>,
+    values: &Form,
+    errors: &[FieldError],
 ) -> Result<HttpResponse, Status> {
-    let name = machine(request, status)?.name;
-    let title = format!("Maintenance windows of {name}");
+    // The preview comes first, so that its `order` is not newer than the windows that are shown.
+    let preview = preview(request, Action::Window.on(&request.parts.concat())).await?;
+    let status = status(request).await?;
+    let title = format!("Maintenance windows of {}", preview.target);
     let frame = request.caller.frame(&title, "/");
-    Ok(response::page(
-        code,
-        schedule::form(frame, status, &name, fields, &request.new_id()?),
-    ))
+    let fields = Fields { values, errors };
+    let page = schedule::form(frame, &status, &preview, fields, &request.new_id()?);
+    Ok(response::page(code, page))
 }
 
 #[cfg(test)]

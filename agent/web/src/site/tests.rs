@@ -233,7 +233,8 @@ async fn a_change_needs_a_csrf_token_and_the_same_origin() {
         let done = agent.calls.lock().unwrap()[before..].contains(&"SetState".to_owned());
         assert_eq!(done, status == 303, "{headers:?} {form}");
         if done {
-            assert_eq!(answer.headers()[LOCATION], "/servers/ts/primary-1");
+            let next = answer.headers()[LOCATION].to_str().unwrap();
+            assert!(next.starts_with("/patch/ts%2Fprimary-1?do=drain"), "{next}");
         }
     }
     // A removed user loses access on the next request, despite a valid cookie.

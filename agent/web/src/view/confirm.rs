@@ -13,7 +13,7 @@ pub struct Confirmation {
     pub button: &'static str,
     /// The effects, one per line.
     pub effects: Vec<String>,
-    /// The backends that would lose their service, one per line.
+    /// The jobs that would be cut, and the services that may stop, one per line.
     pub outages: Vec<String>,
     /// The action ends sessions at once, or overrides the health checks.
     pub is_disruptive: bool,
@@ -23,7 +23,9 @@ pub struct Confirmation {
     pub fields: Markup,
     /// The form's id, which is part of its idempotency key.
     pub id: String,
-    /// The reason why the previous attempt was refused.
+    /// The target's last change. After another one, the form is refused.
+    pub order: u64,
+    /// Why the action would be refused, or the previous attempt was.
     pub refused: String,
     /// The name of the check box with which the user can overrule that refusal.
     pub overrule: Option<&'static str>,
@@ -43,6 +45,7 @@ pub fn confirm(frame: Frame<'_>, q: &Confirmation) -> Markup {
                 input type="hidden" name="do" value=(q.word);
                 input type="hidden" name="target" value=(q.target);
                 input type="hidden" name="id" value=(q.id);
+                input type="hidden" name="order" value=(q.order);
                 (q.fields)
                 @if let Some(name) = q.overrule {
                     label.check { input type="checkbox" name=(name) value="1" required; " Proceed anyway" }

@@ -36,10 +36,10 @@ fn more_actions(target: &str, admin: AdminMode, others: Markup) -> Markup {
         details #more-actions {
             summary { "More actions" }
             dl.card {
-                (action(target, "drain", "Drain", "Sends no new clients here. Devices with a sticky session keep returning by default."))
-                (action(target, "maint", "Maintenance", "Takes it out of service now, without waiting for its jobs, and stops its health checks."))
+                (action(target, "drain", "Drain", "Sends its devices to other servers, and lets its jobs finish."))
+                (action(target, "maint", "Maintenance", "Drains it, and then stops its health checks."))
                 // Where Ready changes nothing, it would look like a repair.
-                @if admin != AdminMode::Ready { (action(target, "ready", "Ready", "Undoes Drain or Maintenance. After Patch, use Return.")) }
+                @if admin != AdminMode::Ready { (action(target, "ready", "Ready", "Undoes Drain or Maintenance.")) }
                 (others)
             }
         }
@@ -82,7 +82,7 @@ fn node_actions(scene: &Scene<'_>, n: &NodeStatus) -> Markup {
     html! {
         p.buttons {
             (node_buttons(n, "go"))
-            @if n.deadline_ms > 0 { a.button href={ "/patch/" (encoded(&n.name)) } { "Progress" } }
+            @if n.deadline_ms > 0 || n.drain_runs { a.button href={ "/patch/" (encoded(&n.name)) } { "Progress" } }
             (replace_button(scene, &n.name, ""))
         }
         (more_actions(&n.name, n.admin(), others))

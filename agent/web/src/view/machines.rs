@@ -6,10 +6,12 @@ use super::servers::entry;
 use super::states::{backends, of_node, of_virtual_ips};
 use super::{age, application, nodes, schedule};
 use crate::form::encoded;
+use ha_admin_client::maintenance::can_patch;
+use ha_admin_client::schedule::windows_of;
 use ha_admin_client::states::usability;
 use ha_core::state::trust::Access;
+use ha_proto::Machine;
 use ha_proto::control::{NodeStatus, ServerStatus, StatusReply, VirtualIpStatus};
-use ha_proto::{AdminMode, Machine};
 use maud::{Markup, html};
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -264,24 +266,18 @@ impl<'a> Row<'a> {
 
     fn actions(&self, scene: &Scene<'_>) -> Markup {
         let machine = &self.machine;
-        let is_out = !machine.return_requests().is_empty();
-        let draining = machine
-            .servers
-            .iter()
-            .filter(|s| s.admin() == AdminMode::Drain);
-        let has_deadline = draining
-            .map(|s| s.deadline_ms)
-            .chain(self.node.map(|node| node.deadline_ms))
-            .chain(machine.application().map(|own| own.deadline_ms))
-            .any(|at| at > 0);
-        let can_patch = !self.awaits_its_node() && !machine.patch_requests(0).is_empty();
+        let is_out = machine.is_out();
+        let status = &scene.snapshot.status;
+        let is_emptying = is_out && machine.is_draining();
+        let is_patching = is_emptying && windows_of(status, &machine.name).is_empty();
+        let can_patch = !self.awaits_its_node() && !is_patching && can_patch(status, machine);
         let may_change = scene.allows(Access::Operator);
         // A machine that is being patched or is rebooting is expected back.
         let replaceable = self.node.filter(|node| !is_out && !node.restarting);
         html! {
             p.buttons {
-                @if is_out && has_deadline { a href={ "/patch/" (encoded(&machine.name)) } { "Progress" } }
-                @else if may_change && can_patch { (button("Patch", "patch", &machine.name, "small")) }
+                @if is_emptying { a href={ "/patch/" (encoded(&machine.name)) } { "Progress" } }
+                @if may_change && can_patch { (button("Patch", "patch", &machine.name, "small")) }
                 @if may_change && is_out { (button("Return", "return", &machine.name, "small go")) }
                 @if let Some(node) = replaceable { (nodes::replace_button(scene, &node.name, "small")) }
             }

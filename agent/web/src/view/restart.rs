@@ -4,6 +4,7 @@ use super::fields::hidden;
 use super::states::{countdown, server_badge};
 use super::{Confirmation, Frame, page, prose};
 use crate::form::encoded;
+use ha_admin_client::states::restarts_of;
 use ha_core::base::text::printable;
 use ha_core::base::units::count;
 use ha_proto::control::{FailedService, IncidentStatus, NodeOffers, Offer, Problem, StatusReply};
@@ -50,8 +51,7 @@ fn buttons_of_node(
     names_node: bool,
 ) -> Markup {
     let node = &failed.node;
-    let names_port = |offer: &&Offer| offer.ports.iter().any(|port| failed.ports.contains(port));
-    let mut shown = Vec::from_iter(offers.iter().filter(names_port));
+    let mut shown = Vec::from_iter(restarts_of(offers, failed));
     let is_known = !shown.is_empty();
     if !is_known {
         // Even a node's only action may belong to another program.

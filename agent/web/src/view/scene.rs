@@ -135,15 +135,8 @@ pub fn is_out_alone(status: &StatusReply, server: &ServerStatus) -> bool {
 
 /// Whether the server returns with its machine.
 fn is_machine_out(status: &StatusReply, server: &ServerStatus) -> bool {
-    let path = server.path();
-    match status.nodes.iter().find(|n| n.name == server.node) {
-        Some(node) => node.admin() != AdminMode::Ready,
-        None => {
-            server.admin() != AdminMode::Ready
-                && Machine::find(status, &path)
-                    .is_some_and(|m| m.return_requests().iter().any(|r| r.target == path))
-        }
-    }
+    server.admin() != AdminMode::Ready
+        && Machine::find(status, &server.path()).is_some_and(|machine| machine.is_out())
 }
 
 pub fn button(label: &str, action: &str, target: &str, class: &str) -> Markup {

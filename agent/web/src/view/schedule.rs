@@ -7,7 +7,7 @@ use crate::form::encoded;
 use ha_admin_client::names::Names;
 use ha_admin_client::schedule::{cancel_target, overlap_warning, windows_of};
 use ha_core::base::text::printable;
-use ha_proto::control::{PlannedMaintenance, StatusReply};
+use ha_proto::control::{MaintainReply, PlannedMaintenance, StatusReply};
 use maud::{Markup, html};
 
 pub fn url(machine: &str) -> String {
@@ -39,10 +39,11 @@ fn period(window: &PlannedMaintenance) -> Markup {
 pub fn form(
     frame: Frame<'_>,
     status: &StatusReply,
-    machine: &str,
+    preview: &MaintainReply,
     fields: Fields<'_>,
     id: &str,
 ) -> Markup {
+    let machine = preview.target.as_str();
     let can_change = frame
         .visitor
         .is_some_and(|user| may_change(user, frame.token));
@@ -51,6 +52,7 @@ pub fn form(
     let main = html! {
         section #windows .ask {
             h1 { (frame.title) }
+            (fields.form_errors())
             @if windows.is_empty() { p { "No window is scheduled." } }
             @for window in windows {
                 p {
@@ -60,12 +62,13 @@ pub fn form(
                         @if !window.reason.is_empty() { " (" (printable(&window.reason)) ")" } "."
                     }
                 }
+                @if window.state != "planned" { p { a href={ "/patch/" (encoded(machine)) } { "Progress" } } }
                 @if !window.waits.is_empty() { p.note { "It is waiting: " (window.waits) } }
                 @if let Some(warning) = overlap_warning(status, window) { p.note role="alert" { (sentence(&warning)) } }
                 @if can_change && cancel_target(status, window).is_some() {
                     form method="post" action={ (url(machine)) "/cancel" } {
                         (hidden("token", frame.token)) (hidden("id", id))
-                        (hidden("from", &window.from_ms.to_string()))
+                        (hidden("from", &window.from_ms.to_string())) (hidden("order", &preview.order.to_string()))
                         button { @if window.state == "planned" { "Cancel this window" } @else { "End it and return to service" } }
                     }
                 }
@@ -74,8 +77,7 @@ pub fn form(
         @if can_change {
             form.ask method="post" action=(url(machine)) {
                 h2 { "Schedule a window" }
-                p { "The machine is emptied before the start, and returns to service at the end. A new window replaces one of this machine that it overlaps." }
-                (fields.form_errors())
+                p { (names.in_text(&preview.effects.join(" "))) }
                 (hidden("token", frame.token))
                 (fields.text("at", "Start", "A time such as 22:00 for its next occurrence, or a date and time such as 2027-03-09 22:00."))
                 (fields.text("zone", "Time zone of the start", "A name such as Europe/Berlin, or UTC."))

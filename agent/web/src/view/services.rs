@@ -8,7 +8,6 @@ use super::states::{backends, of_service, of_virtual_ips};
 use super::verdict::verdict;
 use crate::form::encoded;
 use crate::snapshot::Snapshot;
-use ha_admin_client::redundancy::FaultTolerance;
 use ha_admin_client::states::servers_by_backend;
 use ha_core::base::units::count;
 use ha_core::state::trust::Access;
@@ -159,17 +158,16 @@ fn backend(scene: &Scene<'_>, index: &BackendIndex<'_>, name: &str) -> Markup {
 }
 
 /// How many nodes can fail before the virtual IP or a service's last server is lost.
-fn fault_tolerance(status: &StatusReply, vip: &Endurance) -> Markup {
-    let tolerance = FaultTolerance::of(status, vip);
+fn fault_tolerance(tolerance: &Endurance) -> Markup {
     html! {
-        @if tolerance.nodes > 0 {
-            strong { (count(tolerance.nodes, "node")) } span.line { "can fail without an outage" }
+        @if tolerance.deaths > 0 {
+            strong { (count(tolerance.deaths.into(), "node")) } span.line { "can fail without an outage" }
         } @else {
             strong.warning { "None" }
-            @if !vip.critical.is_empty() { span.line { "losing " (vip.critical.join(" or ")) " causes an outage" } }
+            @if !tolerance.critical.is_empty() { span.line { "losing " (tolerance.critical.join(" or ")) " causes an outage" } }
         }
         @for weakness in &tolerance.weaknesses { span.line { (weakness) } }
-        @if vip.one_disk { span.line { "changes are stored on one disk only" } }
+        @if tolerance.one_disk { span.line { "changes are stored on one disk only" } }
     }
 }
 
@@ -179,7 +177,7 @@ fn facts(snapshot: &Snapshot) -> Markup {
     html! {
         dl #facts.facts {
             div { dt { "Fault tolerance" } dd { @match &s.endures {
-                Some(e) => (fault_tolerance(s, e)),
+                Some(e) => (fault_tolerance(e)),
                 None => (unknown)
             } } }
             @if !s.failover_only { div { dt { "Sessions" } dd { @if snapshot.is_stale() { (unknown) } @else {
@@ -196,39 +194,6 @@ fn facts(snapshot: &Snapshot) -> Markup {
                     @if failing > 0 { span.line.bad { (failing) " failing" } }
                 }
             } } }
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_fault_tolerance_counts_servers() {
-        const ALONE: &str = "only node-1 has a usable server of ts";
-        let vip = Endurance {
-            deaths: 2,
-            ..Endurance::default()
-        };
-        for (state, role, admin, node, expected) in [
-            ("UP", "", "ready", "node-2", "1 node"),
-            ("UP", "", "ready", "", "2 nodes"),
-            ("DOWN (warmup)", "", "ready", "node-2", ALONE),
-            ("DOWN", "passive", "ready", "node-2", "1 node"),
-            ("DOWN", "passive", "drain", "node-2", ALONE),
-        ] {
-            let mut status = crate::testing::cluster();
-            status.frontends = vec![FrontendStatus {
-                backend: "ts".into(),
-                ..FrontendStatus::default()
-            }];
-            let other = &mut status.servers[1];
-            (other.status, other.role) = (state.into(), role.into());
-            (other.admin, other.node) = (admin.into(), node.into());
-            let tile = fault_tolerance(&status, &vip).into_string();
-            assert!(tile.contains(expected), "{state} {admin}: {tile}");
-            assert_eq!(tile.contains("None"), expected == ALONE, "{tile}");
         }
     }
 }

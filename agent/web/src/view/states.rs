@@ -7,7 +7,7 @@ use ha_core::model::check::HealthReason;
 use ha_proto::control::{FrontendStatus, NodeStatus, ServerStatus, StatusReply};
 use maud::{Markup, Render, html};
 
-pub use ha_admin_client::states::{Tone, backends, countdown, has_condition, is_node_lost};
+pub use ha_admin_client::states::{Tone, backends, countdown, is_node_lost};
 
 /// A state, which renders as a badge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,8 +1,9 @@
 //! The banner that says whether clients are served, with a card for each problem.
 
 use super::problems::card;
-use super::states::{Tone, has_condition, of_service};
+use super::states::{Tone, of_service};
 use crate::health::Health;
+use ha_admin_client::verdict::{has_failed_service, headline, may_be_electing};
 use ha_proto::control::{NodeOffers, Problem, StatusReply};
 use ha_proto::{Service, Verdict};
 use maud::{Markup, html};
@@ -11,7 +12,6 @@ use maud::{Markup, html};
 const SHOWN_MAX: usize = 3;
 /// The number of services whose state the banner shows in an outage.
 const SERVICES_MAX: usize = 6;
-const JUST_FAILED: &str = "A service has just failed";
 
 /// The banner in one or two words, for the header of every page.
 pub fn summary(status: &StatusReply, now_ms: u64) -> (Tone, &'static str) {
@@ -20,31 +20,16 @@ pub fn summary(status: &StatusReply, now_ms: u64) -> (Tone, &'static str) {
         Service::Well | Service::Degraded => (Tone::Warning, "Needs attention"),
         Service::None => (Tone::Bad, "Outage"),
         Service::CutOff if may_be_electing(status, now_ms) => (Tone::Warning, "Failing over"),
-        Service::CutOff | Service::Unknown => (Tone::Bad, "No quorum"),
+        Service::CutOff => (Tone::Bad, "No quorum"),
+        Service::Unknown => (Tone::Warning, "Unknown"),
     }
-}
-
-/// A badge shows an outage some seconds before it becomes a condition.
-fn has_failed_service(status: &StatusReply) -> bool {
-    let mut frontends = status.frontends.iter();
-    frontends.any(|f| of_service(status, f).0 == Tone::Bad)
-}
-
-/// Shortly after its last contact, a node cannot tell a failover from a loss of quorum.
-fn may_be_electing(status: &StatusReply, now_ms: u64) -> bool {
-    status.cut_off_since_ms > 0
-        && now_ms.saturating_sub(status.cut_off_since_ms) < status.election_ms
 }
 
 pub fn verdict(status: &StatusReply, offers: &[NodeOffers], now_ms: u64, is_admin: bool) -> Markup {
     let service = Verdict::without_conditions(status).service;
-    let (title, shown_max) = match service == Service::CutOff && may_be_electing(status, now_ms) {
-        true => (
-            "Services may be interrupted: waiting for a failover".to_owned(),
-            0,
-        ),
-        false => (headline(status, service), SHOWN_MAX),
-    };
+    let title = headline(status, now_ms);
+    let is_electing = service == Service::CutOff && may_be_electing(status, now_ms);
+    let shown_max = if is_electing { 0 } else { SHOWN_MAX };
     let (tone, _) = summary(status, now_ms);
     let all = status.problems_with_findings();
     let (first, rest) = all.split_at(all.len().min(shown_max));
@@ -78,71 +63,6 @@ fn service_states(status: &StatusReply) -> Markup {
             @for (name, state) in states.iter().take(SERVICES_MAX) { span { (status.service_name(name)) " " (state) } }
             @if states.len() > SERVICES_MAX { span { "and " (states.len() - SERVICES_MAX) " more" } }
         } }
-    }
-}
-
-fn headline(status: &StatusReply, service: Service) -> String {
-    let owner = &status.holder;
-    let available = match (status.frontends.len(), status.virtual_ips.len()) {
-        (0, 0) => "No service is configured yet".to_owned(),
-        (0, 1) => format!("The floating IP is active on {owner}"),
-        (0, _) => format!("The floating IPs are active on {owner}"),
-        _ => "All services are available".to_owned(),
-    };
-    match service {
-        Service::Well if has_failed_service(status) => JUST_FAILED.to_owned(),
-        Service::Well => available,
-        Service::None => format!("Outage: {}", outage(status)),
-        Service::CutOff | Service::Unknown => {
-            "Services are probably down: this node has no quorum".to_owned()
-        }
-        Service::Degraded if status.receives_leases => format!(
-            "{owner} owns the virtual IP, but this node cannot ask it for the state of the services"
-        ),
-        Service::Degraded if status.is_stale() => format!(
-            "Serving without quorum: {owner} owns the virtual IP, but the state of its services is unknown"
-        ),
-        Service::Degraded if !status.survivor.is_empty() => {
-            format!(
-                "Serving without quorum: {owner} serves the clients, but most changes are refused"
-            )
-        }
-        Service::Degraded if has_condition(status, "vip-unreachable") => {
-            "Some clients may be unable to reach the virtual IP".to_owned()
-        }
-        Service::Degraded if status.frontends.iter().any(|f| f.is_full()) => {
-            "Some clients must wait: a service is at its connection limit".to_owned()
-        }
-        Service::Degraded if has_failed_service(status) => JUST_FAILED.to_owned(),
-        Service::Degraded if status.virtual_ips.is_empty() => {
-            format!("{available}, and the cluster needs attention")
-        }
-        Service::Degraded => format!("{available}, but the cluster needs attention"),
-    }
-}
-
-fn outage(status: &StatusReply) -> String {
-    let all = &status.frontends;
-    let down: Vec<_> = all
-        .iter()
-        .filter(|f| of_service(status, f).0 == Tone::Bad)
-        .collect();
-    match down.as_slice() {
-        _ if status.holder.is_empty() => {
-            "no client is served, because no node owns the virtual IP".to_owned()
-        }
-        _ if has_condition(status, "vip-unreachable")
-            && down.iter().all(|f| f.availability == "vip-unreachable") =>
-        {
-            "clients cannot reach the virtual IP".to_owned()
-        }
-        [] => "some or all clients are not served".to_owned(),
-        [one] => format!(
-            "service {} is not available",
-            status.service_name(&one.name)
-        ),
-        _ if down.len() == all.len() => "no service is available".to_owned(),
-        _ => format!("{} of {} services are not available", down.len(), all.len()),
     }
 }
 
@@ -237,7 +157,7 @@ mod tests {
         says("warning", "but most changes are refused", |s| {
             survive(s, "node-2")
         });
-        says("warning", "its services is unknown", |s| {
+        says("unknown", "its services is unknown", |s| {
             survive(s, "node-3")
         });
         says("critical", "service auth is not available", |s| {
@@ -263,7 +183,7 @@ mod tests {
         });
         says(
             "critical",
-            "probably down: this node has no quorum",
+            "auth and best have probably stopped: this node has no quorum",
             lose_quorum,
         );
     }
@@ -275,7 +195,7 @@ mod tests {
         status.cut_off_since_ms = 1000;
         for (election_ms, now_ms, words) in [
             (6000, 5000, "waiting for a failover"),
-            (2600, 3600, "probably down"),
+            (2600, 3600, "probably stopped"),
         ] {
             status.election_ms = election_ms;
             let html = verdict(&status, &[], now_ms, false).into_string();

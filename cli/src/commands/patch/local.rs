@@ -73,7 +73,8 @@ pub(super) async fn retry_within<T>(
 }
 
 /// The local agent, if it is the node of that name.
-pub(super) async fn agent_of(ctx: &Context, machine: &str) -> Option<Cluster> {
+pub(in crate::commands) async fn agent_of(ctx: &Context, machine: &str) -> Option<Cluster> {
     let mut agent = ctx.cluster.local()?;
-    (agent.node_name().await.ok()? == machine).then_some(agent)
+    let name = agent.node_name().await.ok()?;
+    name.eq_ignore_ascii_case(machine).then_some(agent)
 }

@@ -5,11 +5,12 @@
 //!              drain --> move leader --> command --> node rejoined, servers up --> ready
 //!        --> unlock
 //! ```
-//! A failure stops the run and leaves the current node drained. `plan` orders the nodes, `node`
-//! handles one node, and `command` runs the user's command.
+//! A failure stops the run and leaves the current node drained. `node` handles one node, and
+//! `command` runs the user's command.
 
 use std::time::Duration;
 
+use ha_admin_client::maintenance::Action;
 use ha_core::base::units::{millis, span};
 use ha_proto::control::StatusReply;
 use serde_json::json;
@@ -25,7 +26,6 @@ use ha_os::process::StopSignal;
 
 mod command;
 mod node;
-pub(super) mod plan;
 
 use node::{NodeStep, StepTimes};
 
@@ -63,7 +63,7 @@ pub(super) async fn in_order(
         std::process::id(),
         clock::unix_ms()
     );
-    let left = plan::nodes(&wait_for_leader(ctx).await?, &args.node)?;
+    let left = nodes(ctx, &args.node).await?;
     let mut done = Vec::new();
     let round = Round {
         work,
@@ -93,11 +93,34 @@ pub(super) async fn in_order(
             span(d.back_ms)
         ))?;
     }
-    // The work is done, so a missing hint is no failure.
-    if let Ok(status) = ctx.cluster.status().await {
-        super::rebalance::offer(ctx, &status)?;
-    }
+    super::rebalance::offer(ctx).await?;
     Ok(Exit::Done)
+}
+
+/// The `named` nodes, or else all. The run does not begin if it could not finish.
+async fn nodes(ctx: &mut Context, named: &[String]) -> Result<Vec<String>, Failure> {
+    let mut targets = named.to_vec();
+    let status = wait_for_leader(ctx).await?;
+    if named.is_empty() {
+        targets.extend(status.nodes.iter().map(|node| node.name.clone()));
+    }
+    let mut nodes = Vec::new();
+    for target in targets {
+        let preview = ctx.cluster.preview(Action::Restart.on(&target)).await?;
+        if status.nodes.iter().all(|node| node.name != preview.target) {
+            return Err(Failure::new(
+                Exit::NotFound,
+                format!("{target} is not a node"),
+            ));
+        }
+        // The leader's guards are asked at each node's turn, with the lock and the flags.
+        if let Some(refusal) = preview.refusal.filter(|r| r.overrule.is_empty()) {
+            let message = format!("cannot restart {target}: {}", refusal.text);
+            return Err(Failure::new(Exit::Refused, message));
+        }
+        nodes.push(preview.target);
+    }
+    Ok(nodes)
 }
 
 /// The settings shared by all nodes of one run.
@@ -117,10 +140,9 @@ async fn each(
     done: &mut Vec<StepTimes>,
 ) -> Result<(), Failure> {
     while !left.is_empty() {
-        let status = wait_for_leader(ctx).await?;
-        // Another node may have failed since the last check.
-        plan::nodes(&status, &round.args.node)?;
-        let node = plan::next(&status, &mut left, round.leader_last);
+        let leader = wait_for_leader(ctx).await?.leader;
+        let next = left.iter().position(|n| !round.leader_last || *n != leader);
+        let node = left.remove(next.unwrap_or(0));
         done.push(locked(ctx, stop, round, &node).await?);
     }
     Ok(())

@@ -1,35 +1,30 @@
 //! One node's step in a rolling run: drain, work, wait and set ready.
 
-use ha_admin_client::states::enforced_usability;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use ha_admin_client::health::is_healthy;
+use ha_admin_client::maintenance::{Action, Outcome, Phase};
 use ha_core::base::units::millis;
-use ha_proto::ApplicationState;
-use ha_proto::control::{ServerStatus, SetStateRequest, StatusReply};
+use ha_proto::control::{MaintainProgress, MaintainRequest, StatusReply};
 use serde::Serialize;
 
 use super::{Work, command, wait_for_leader};
 use crate::args::StepArgs;
-use crate::client::new_request;
 use crate::clock;
 use crate::commands::Context;
-use crate::commands::drain::{Drain, DrainParams, End, still_serving, uncounted_cut};
+use crate::commands::operation::{DEADLINE_GRACE, Operation};
 use crate::commands::run::Run;
-use crate::commands::state::follow;
-use crate::commands::wait::{UNREACHABLE_TIMEOUT, WaitError, retry_transient, wait};
+use crate::commands::state::overdue;
+use crate::commands::wait::{UNREACHABLE_TIMEOUT, WaitError, retry_transient};
 use crate::exit::{Exit, Failure};
-use crate::output::{Progress, note};
+use crate::output::note;
 use ha_os::process::StopSignal;
 
-/// How long after its deadline a drain may take to end.
-const DRAIN_GRACE: Duration = Duration::from_secs(15);
 /// Timeout for moving the VIP off a drained node.
 const MOVE_TIMEOUT: Duration = Duration::from_secs(15);
 const MOVE_RETRY_DELAY: Duration = Duration::from_millis(200);
 /// How long a restarted node must stay healthy. The first status may predate the restart.
-const STEADY_MS: u64 = 5_000;
+const STEADY_FOR: Duration = Duration::from_secs(5);
 
 /// How long each step took at one node.
 #[derive(Debug, Serialize)]
@@ -55,14 +50,12 @@ impl NodeStep<'_> {
     pub(super) async fn take(mut self) -> Result<StepTimes, Failure> {
         let node = self.node;
         let before = wait_for_leader(self.ctx).await?;
-        let up = serving(&before, node);
         // Validate before changing anything: the address is passed to the user's shell command.
         let address = address_of(&before, node)?;
         let began = clock::now();
-        let application = before.application_on(node);
-        self.drain(application.is_some()).await?;
+        let mut restart = self.drain().await?;
         self.move_leader_away().await?;
-        self.finish_sessions().await?;
+        self.finish_sessions(&mut restart).await?;
         let drained_ms = millis(began.elapsed());
 
         let began = clock::now();
@@ -96,14 +89,7 @@ impl NodeStep<'_> {
         let command_ms = millis(began.elapsed());
 
         let began = clock::now();
-        self.back(&up).await?;
-        let warmup = self.make_ready().await?;
-        self.serving_again(
-            &up,
-            application.is_some_and(|a| !a.is(ApplicationState::Failed)),
-            warmup,
-        )
-        .await?;
+        self.put_back(restart).await?;
         Ok(StepTimes {
             node: node.to_owned(),
             drained_ms,
@@ -112,72 +98,43 @@ impl NodeStep<'_> {
         })
     }
 
-    fn change(&self, state: &str) -> Result<SetStateRequest, Failure> {
-        Ok(SetStateRequest {
-            target: self.node.to_owned(),
-            state: state.to_owned(),
+    async fn begin(&mut self, request: MaintainRequest) -> Result<Operation, Failure> {
+        let request = MaintainRequest {
             reason: "rolling restart".to_owned(),
             lock: self.owner.to_owned(),
-            // All retries share one request ID.
-            asked: Some(new_request()?),
-            ..SetStateRequest::default()
-        })
+            ..request
+        };
+        let out = self.ctx.out;
+        let attempt = async || Operation::begin(self.ctx, request.clone()).await;
+        retry_transient(&out, UNREACHABLE_TIMEOUT, attempt).await
     }
 
     /// Empties the node as a patch does, and waits. Sessions that remain at the deadline are closed.
-    async fn drain(&mut self, has_application: bool) -> Result<(), Failure> {
-        let node = self.node;
-        let started_ms = clock::unix_ms();
-        let drain = SetStateRequest {
+    async fn drain(&mut self) -> Result<Operation, Failure> {
+        let request = MaintainRequest {
             force: self.args.force,
-            yes: crate::commands::confirm::given(self.args.yes.yes),
+            yes: self.args.yes.yes,
             deadline_ms: millis(self.args.deadline),
-            sticky: "move".to_owned(),
-            ..self.change("drain")?
+            ..Action::Restart.on(self.node)
         };
-        let accepted = retry_transient(&self.ctx.out, UNREACHABLE_TIMEOUT, async || {
-            self.ctx.cluster.set_state(drain.clone()).await
-        })
-        .await?;
-        if accepted.servers.is_empty() && !has_application {
-            return Ok(());
-        }
-        let deadline_ms = started_ms + millis(self.args.deadline);
-        let asked = DrainParams {
-            target: node,
-            started_ms,
-            deadline_ms,
-            then: false,
-            ready_follows: false,
+        let mut restart = self.begin(request).await?;
+        let has_drained = |now: &MaintainProgress| {
+            Outcome::of(now) != Outcome::Running || Phase::of(now) != Phase::Draining
         };
-        let followed = Drain::new(asked, accepted);
-        let limit = self.args.deadline + DRAIN_GRACE;
-        match follow(self.ctx, self.stop, limit, node, followed, deadline_ms).await? {
-            End::Drained | End::Moved => Ok(()),
-            End::Cut(cut) => {
-                note(&format!(
-                    "{node}: {cut} sessions were closed at the drain deadline"
-                ));
-                Ok(())
-            }
-            End::CutUncounted(cut, servers) => {
-                note(&format!("{node}: {}", uncounted_cut(cut, &servers)));
-                Ok(())
-            }
-            End::Uncountable(server) => Err(Failure::new(
-                Exit::Deadline,
-                format!("{node}: the connections of {server} cannot be counted: use `--deadline`"),
-            )),
-            End::Overdue(left) => Err(Failure::new(
-                Exit::Deadline,
-                format!("{node}: {left} sessions are still open after the drain deadline"),
-            )),
-            End::StillServing(why) => Err(still_serving(node, &why)),
-            End::Cancelled(server) => Err(Failure::new(
-                Exit::Cancelled,
-                format!("the drain was cancelled: {server} was set to ready"),
-            )),
+        let limit = self.args.deadline.saturating_add(DEADLINE_GRACE);
+        let end = match restart
+            .follow(self.ctx, self.stop, limit, has_drained)
+            .await
+        {
+            Ok(end) => end,
+            Err(WaitError::TimedOut(_)) => return Err(overdue(&restart)),
+            Err(why) => return Err(restart.unfinished(why)),
+        };
+        restart.check(&end)?;
+        if end.was_cut {
+            note(&format!("{}: {}", self.node, restart.describe_cut()));
         }
+        Ok(restart)
     }
 
     /// Moves leadership and the virtual IPs away if the drain has not, as where they must move last.
@@ -219,121 +176,53 @@ impl NodeStep<'_> {
 
     /// Waits for the sessions that pass through the node as a former VIP owner. They get a deadline of
     /// their own, because they may have begun just before the move.
-    async fn finish_sessions(&mut self) -> Result<(), Failure> {
-        let limit = self.args.deadline;
-        let mut sessions = 0;
-        let node = self.node;
-        let mut progress = Progress::new(&self.ctx.out);
-        let look = |status: &StatusReply, _| {
-            let found = status.nodes.iter().find(|n| n.name == node);
-            sessions = found.map_or(0, |n| n.carried_sessions);
-            if sessions > 0 {
-                let line =
-                    format!("{node} is drained; sessions that still pass through it: {sessions}");
-                progress.show(&line, &line);
-            }
-            (sessions == 0 && !status.carried_sessions_pending).then_some(())
-        };
-        let end = wait(self.ctx, self.stop, limit, look).await;
-        progress.clear();
-        match end {
-            Err(WaitError::TimedOut(_)) if sessions > 0 => {
-                note(&format!(
-                    "{node}: sessions that still pass through it at the deadline: {sessions}"
-                ));
+    async fn finish_sessions(&mut self, restart: &mut Operation) -> Result<(), Failure> {
+        match restart
+            .finish(self.ctx, self.stop, self.args.deadline)
+            .await
+        {
+            Ok(end) => restart.check(&end),
+            Err(WaitError::TimedOut(_)) if Phase::of(&restart.last) != Phase::OwnsVip => {
+                note(&format!("at the deadline, {}", restart.last.text));
                 Ok(())
             }
-            Ok(()) | Err(WaitError::TimedOut(_)) => Ok(()),
-            Err(why) => Err(why.failure(
-                &format!("{node} remains drained"),
-                &format!("run `ha-cli ready {node}` to return it to service"),
-            )),
+            Err(why) => Err(restart.unfinished(why)),
         }
     }
 
-    /// Waits until the node has rejoined and the servers in `up` have been healthy for a while.
-    async fn back(&mut self, up: &[String]) -> Result<(), Failure> {
+    /// Waits until the node has rejoined and its servers have passed their checks for a while. Then
+    /// returns it, and waits until they accept clients again.
+    async fn put_back(&mut self, mut restart: Operation) -> Result<(), Failure> {
         let node = self.node;
-        let mut progress = Progress::new(&self.ctx.out);
+        let limit = self.args.back_within;
+        Action::Return
+            .word()
+            .clone_into(&mut restart.request.action);
         let mut healthy_since = None;
-        let look = |status: &StatusReply, now_ms: u64| {
-            let since = *healthy_since.get_or_insert(now_ms);
-            if !is_back(status, node, up) {
-                healthy_since = None;
-            } else if now_ms >= since + STEADY_MS {
-                return Some(());
-            }
-            let line = format!("waiting for {node} to rejoin and its servers to pass their checks");
-            progress.show(&line, &line);
-            None
+        let is_steady = |now: &MaintainProgress| {
+            let since = healthy_since.unwrap_or_else(clock::now);
+            healthy_since = now.awaited.is_empty().then_some(since);
+            healthy_since.is_some() && since.elapsed() >= STEADY_FOR
         };
-        let end = wait(self.ctx, self.stop, self.args.back_within, look).await;
-        progress.clear();
+        let end = restart.follow(self.ctx, self.stop, limit, is_steady).await;
+        let remedy = format!("run `ha-cli ready {node}` to return it to service");
         end.map_err(|why| {
+            let remedy = format!("check its agent's log, then {remedy}");
             why.failure(
-                &format!("{node} remains drained"),
-                &format!(
-                    "check its agent's log, then run `ha-cli ready {node}` to return it to service"
-                ),
+                &format!("{node} remains drained: {}", restart.last.text),
+                &remedy,
             )
-        })
-    }
+        })?;
 
-    /// Returns the length of the warm-up that may follow.
-    async fn make_ready(&mut self) -> Result<Duration, Failure> {
-        let node = self.node;
-        let ready = self.change("ready")?;
-        let done = retry_transient(&self.ctx.out, UNREACHABLE_TIMEOUT, async || {
-            self.ctx.cluster.set_state(ready.clone()).await
-        })
-        .await;
-        done.map(|reply| Duration::from_millis(reply.warmup_ms))
-            .map_err(|f| {
-                f.remedy(format!(
-                    "{node} is healthy but remains drained: run `ha-cli ready {node}` to \
-                 return it to service"
-                ))
-            })
+        let begun = self.begin(Action::Return.on(node)).await;
+        let mut back = begun
+            .map_err(|f| f.remedy(format!("{node} is healthy but remains drained: {remedy}")))?;
+        let ignored = restart.request.started.unwrap_or_default().ignored;
+        back.request.started.get_or_insert_default().ignored = ignored;
+        let limit = limit.saturating_add(Duration::from_millis(back.reply.warmup_ms));
+        let end = back.finish(self.ctx, self.stop, limit).await;
+        back.check(&end.map_err(|why| back.unfinished(why))?)
     }
-
-    /// Waits until the servers in `up` accept clients again.
-    async fn serving_again(
-        &mut self,
-        up: &[String],
-        had_application: bool,
-        warmup: Duration,
-    ) -> Result<(), Failure> {
-        let look = |status: &StatusReply, _: u64| {
-            let mut servers = status.servers.iter().filter(|s| up.contains(&s.path()));
-            let application = status.application_on(self.node).filter(|_| had_application);
-            (servers.all(|s| enforced_usability(s).works())
-                && application.is_none_or(|a| a.is_settled()))
-            .then_some(())
-        };
-        let end = wait(
-            self.ctx,
-            self.stop,
-            self.args.back_within.saturating_add(warmup),
-            look,
-        )
-        .await;
-        end.map_err(|why| {
-            why.failure(
-                &format!("{} is ready, but its servers are not UP", self.node),
-                "run `ha-cli status` to see their checks",
-            )
-        })
-    }
-}
-
-/// The node's servers that accept clients, as `BACKEND/SERVER`. Only these must come back
-/// afterwards.
-fn serving(status: &StatusReply, node: &str) -> Vec<String> {
-    let servers = status.servers.iter();
-    servers
-        .filter(|s| s.node == node && s.serves_clients())
-        .map(ServerStatus::path)
-        .collect()
 }
 
 /// The node's listen address. The agent's reply is untrusted, so the address and name are
@@ -364,21 +253,6 @@ fn address_of(status: &StatusReply, node: &str) -> Result<String, Failure> {
 fn is_name(name: &str) -> bool {
     let letter = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
     (1..=63).contains(&name.len()) && name.chars().all(letter) && !name.starts_with('-')
-}
-
-/// Whether the node has rejoined and none of the servers in `up` is down or warming up.
-fn is_back(status: &StatusReply, node: &str, up: &[String]) -> bool {
-    let nodes = &status.nodes;
-    let down = |s: &ServerStatus| {
-        up.contains(&s.path())
-            && (s.state().is_down()
-                || s.state().detail == ha_proto::ServerDetail::Warmup
-                || s.direct_problem().is_some())
-    };
-    nodes
-        .iter()
-        .any(|n| n.name == node && is_healthy(status, n))
-        && !status.servers.iter().any(down)
 }
 
 #[cfg(test)]
@@ -418,22 +292,5 @@ mod tests {
         for name in ["-oProxyCommand", "a b", "a;id", "a\x1b[2J"] {
             assert!(of(name, "10.0.0.1:7400").is_err(), "{name}");
         }
-    }
-
-    #[test]
-    fn the_wait_for_a_node_ends_rightly_for_every_state() {
-        ha_test_support::states::check("nodes", "rolling", |row| {
-            is_back(&ha_test_support::cluster_of!(row["state"]), "", &[])
-        });
-        let with_server = |row: &ha_test_support::states::Row| StatusReply {
-            servers: vec![ha_test_support::server_of!(row)],
-            ..ha_test_support::cluster_of!("follower")
-        };
-        ha_test_support::states::check("servers", "rolling", |row| {
-            is_back(&with_server(row), "", &["/".to_owned()])
-        });
-        ha_test_support::states::check("servers", "serves", |row| {
-            !serving(&with_server(row), "").is_empty()
-        });
     }
 }

@@ -33,7 +33,7 @@ pub(in crate::commands) async fn run(
         CaCommand::Rotate { yes } => {
             let question = "Rotate the CA? This cannot be undone. Credentials files that are not used \
              within 30 days must be recreated.";
-            confirm::if_interactive(ctx, yes.yes, question).await?;
+            confirm::require(ctx, yes.yes, question).await?;
             ctx.cluster.rotate_authority().await?;
             let reply = wait_for_rotation(ctx).await?;
             show(ctx, &reply)?;
@@ -47,7 +47,7 @@ pub(in crate::commands) async fn run(
         CaCommand::Retire { force, yes } => {
             let question = "Stop trusting the old CA? Credentials files not used since the rotation \
              will stop working.";
-            confirm::if_interactive(ctx, yes.yes, question).await?;
+            confirm::require(ctx, yes.yes, question).await?;
             let message = ctx.cluster.retire_authority(force).await?;
             print_message(ctx, message)?;
         }

@@ -14,7 +14,7 @@ use crate::clock;
 use crate::commands::member::{SHELL, profile};
 use crate::commands::stale::warn_if_stale;
 use crate::commands::wait::{
-    UNREACHABLE_TIMEOUT, WaitError, from_owner, leader_status, retry_transient,
+    UNREACHABLE_TIMEOUT, WaitError, from_leader, leader_status, retry_transient,
 };
 use crate::commands::{Context, confirm};
 use crate::exit::{Exit, Failure};
@@ -58,7 +58,7 @@ pub(in crate::commands) async fn run(
         TokenCommand::List => return list(ctx).await,
         TokenCommand::Revoke { id, yes } => {
             let question = format!("Revoke token {id}? No node will be able to join with it.");
-            confirm::if_interactive(ctx, yes.yes, &question).await?;
+            confirm::require(ctx, yes.yes, &question).await?;
             let revoked = ctx.cluster.revoke_token(id).await;
             let message =
                 revoked.map_err(|f| with_hint(f, "run `ha-cli token list` to list the IDs"))?;
@@ -70,7 +70,10 @@ pub(in crate::commands) async fn run(
 
 /// The role of a node that can be replaced. The cluster does not know it after a recovery.
 async fn role_of_lost(ctx: &mut Context, name: &str) -> Result<Option<String>, Failure> {
-    let ask = async || from_owner(ctx.cluster.status().await?);
+    let ask = async || match ctx.cluster.status().await? {
+        status if status.is_from_survivor() => Ok(status),
+        status => from_leader(status),
+    };
     let status = retry_transient(&ctx.out, LEADER_TIMEOUT, ask).await?;
     if status.is_from_survivor() {
         let others = status

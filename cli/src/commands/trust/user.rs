@@ -89,7 +89,7 @@ pub(in crate::commands) async fn run(
         UserCommand::List => return list(ctx).await,
         UserCommand::Remove { name, force, yes } => {
             let question = format!("Remove user {name}? Their credentials will stop working.");
-            confirm::if_interactive(ctx, yes.yes, &question).await?;
+            confirm::require(ctx, yes.yes, &question).await?;
             let removed = ctx.cluster.remove_user(name, force).await;
             let message =
                 removed.map_err(|f| with_hint(f, "run `ha-cli user list` to list the names"))?;

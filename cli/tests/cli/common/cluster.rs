@@ -22,6 +22,7 @@ pub fn sample_status() -> StatusReply {
         address: "10.0.0.9:80".into(),
         status: status.into(),
         admin: "ready".into(),
+        own_admin: "ready".into(),
         sessions,
         weight: 1,
         ..Default::default()
@@ -69,6 +70,7 @@ pub fn sample_status() -> StatusReply {
 pub fn with_alpha(admin: &str, sessions: u64) -> StatusReply {
     let mut status = sample_status();
     status.servers[0].admin = admin.into();
+    status.servers[0].own_admin = admin.into();
     status.servers[0].sessions = sessions;
     status
 }

@@ -20,8 +20,8 @@ pub struct MockState {
     pub status: StatusReply,
     /// Each status call replaces `status` with the next of these.
     pub next_statuses: Vec<StatusReply>,
-    /// Replaces `status` when a state change is accepted.
-    pub status_after_change: Option<StatusReply>,
+    /// Each accepted state change replaces `next_statuses` with the next of these.
+    pub after_changes: Vec<Vec<StatusReply>>,
     /// Refuses one state change, which is not recorded.
     pub refuse_next_change: Option<Status>,
     /// The result of `PrepareShutdown`.

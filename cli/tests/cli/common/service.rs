@@ -65,7 +65,8 @@ impl NamedService for Service {
     const NAME: &'static str = control_server::SERVICE_NAME;
 }
 
-/// Routes by name instead of implementing `Control`, so that a new RPC needs no stub here.
+/// Routes by name instead of implementing `Control`, so that a new RPC needs no stub here. Like the
+/// previous release, it lacks `Maintain`, so the tests see each change that the operation makes.
 impl tower::Service<http::Request<Body>> for Service {
     type Response = http::Response<Body>;
     type Error = Infallible;
@@ -239,8 +240,8 @@ impl Service {
             return Err(refusal);
         }
         self.lost(self.answer(q, |state| {
-            if let Some(status) = state.status_after_change.take() {
-                state.status = status;
+            if !state.after_changes.is_empty() {
+                state.next_statuses = state.after_changes.remove(0);
             }
             state.set_state.clone()
         }))

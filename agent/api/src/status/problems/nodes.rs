@@ -37,7 +37,7 @@ impl Grouping<'_> {
         } else if status.knows_owner() {
             format!("{owner} still owns the virtual IP.")
         } else {
-            "Clients are served only if another node still owns the virtual IP.".to_owned()
+            "Devices are served only if this node alone is cut off.".to_owned()
         };
         let missing = listed(&self.to_start);
         let mut card = words(

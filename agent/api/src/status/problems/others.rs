@@ -51,6 +51,24 @@ impl Grouping<'_> {
         }
     }
 
+    /// Adds the loss of a service's last spare to the most severe problem of a server.
+    pub(super) fn last_spare(&mut self) {
+        let of_server = |kind| matches!(kind, ServerDown | ServerHung | NodeDown);
+        let problems = self.problems.iter().enumerate().rev();
+        let causes = problems.filter(|(_, problem)| of_server(problem.id.kind.as_condition()));
+        let Some((index, _)) = causes.max_by_key(|(_, problem)| problem.severity) else {
+            return;
+        };
+        let vip = self.snapshot.fault_tolerance.as_ref();
+        if vip.is_some_and(|vip| vip.deaths > 0) {
+            let mut symptoms = std::mem::take(&mut self.problems[index].symptoms);
+            let loss = self.take_redundancy(&mut symptoms);
+            let problem = &mut self.problems[index];
+            problem.symptoms = symptoms;
+            problem.card.effect = paragraph([problem.card.effect.clone(), loss]);
+        }
+    }
+
     /// Makes each remaining symptom a problem of its own.
     pub(super) fn others(&mut self) {
         let mut ids = Vec::from_iter(self.unexplained.keys().cloned());
@@ -303,6 +321,14 @@ impl Grouping<'_> {
                         .is_some_and(|t| t.sole_owner.is_some()) =>
                     {
                         "Start, repair or add another node that can own the virtual IP."
+                    }
+                    _ if self
+                        .snapshot
+                        .fault_tolerance
+                        .as_ref()
+                        .is_some_and(|t| t.deaths > 0) =>
+                    {
+                        "Repair the other servers, or return them to service."
                     }
                     (_, 2) => "Add a third node or a witness.",
                     _ => "If this lasts, check that the other nodes are online and in service.",

@@ -2,6 +2,7 @@
 //!
 //! Several machines can get that answer at once. The cluster then lets only one node go out.
 
+use crate::health::{is_counted_on, is_healthy, state_of};
 use crate::redundancy::Fallback;
 use crate::states::{enforced_usability, has_condition, is_node_lost, usability};
 use ha_core::control::conditions::ConditionKind;
@@ -22,6 +23,8 @@ pub enum Obstacle {
     Locked,
     NodeOut(String),
     NodeRestarting(String),
+    /// A node and its state.
+    Unhealthy(String, String),
     Quorum,
     NoSuccessor,
     NoStandby,
@@ -50,6 +53,10 @@ impl fmt::Display for Obstacle {
             Self::Locked => f.write_str("another task holds the maintenance lock"),
             Self::NodeOut(node) => write!(f, "{node} is out of service"),
             Self::NodeRestarting(node) => write!(f, "{node} is restarting"),
+            Self::Unhealthy(node, state) => write!(
+                f,
+                "{node} is {state}, so taking another node out of service could lose quorum"
+            ),
             Self::Quorum => f.write_str("too few other nodes are ready to keep the quorum"),
             Self::NoSuccessor => f.write_str("no other node can own the virtual IP"),
             Self::NoStandby => f.write_str("no standby is ready"),
@@ -94,16 +101,38 @@ pub fn check(status: &StatusReply, machine: &Machine<'_>) -> Result<(), Obstacle
     check_servers(status, machine)
 }
 
+/// A rolling restart goes through every node, so it needs all of them.
+///
+/// # Errors
+/// The first reason why it must not take `machine` out.
+pub fn check_rolling(status: &StatusReply, machine: &Machine<'_>) -> Result<(), Obstacle> {
+    if let Some(node) = status.nodes.iter().find(|n| !is_healthy(status, n)) {
+        return Err(Obstacle::Unhealthy(
+            node.name.clone(),
+            state_of(node).to_owned(),
+        ));
+    }
+    let mut others = status.applications().filter(|(_, a)| !a.serves);
+    let is_active = machine.application().is_some() && machine.name == status.holder;
+    if is_active && others.all(|(_, a)| a.is(ApplicationState::Passive)) {
+        return Err(Obstacle::OnlyActive);
+    }
+    Ok(())
+}
+
 /// The reported fault tolerance cannot answer this. It counts on a survivor under the policy
 /// "serve", and it does not know that a patch moves the only vote.
 fn keep_quorum(status: &StatusReply, others: &[&NodeStatus]) -> bool {
     let voters = status.nodes.iter().filter(|n| n.voter).count();
     if let [partner] = others {
-        return voters == 1 && partner.state().replicates();
+        return voters == 1 && is_counted_on(partner);
     }
-    let voting = others.iter().filter(|n| n.state().votes()).count();
+    let voting = others
+        .iter()
+        .filter(|n| is_counted_on(n) && n.state().votes())
+        .count();
     // A lost node soon loses its vote. That must not let a second node of three go out.
-    let running = others.iter().filter(|n| n.state().replicates()).count();
+    let running = others.iter().filter(|n| is_counted_on(n)).count();
     voting > voters / 2 && running > status.nodes.len() / 2
 }
 
@@ -111,7 +140,7 @@ fn can_own(status: &StatusReply, node: &NodeStatus) -> bool {
     let kind = ConditionKind::NodeIneligible.word();
     let mut conditions = status.conditions.iter();
     node.role != "witness"
-        && node.state().replicates()
+        && is_counted_on(node)
         && !conditions.any(|c| c.kind == kind && c.subject == node.name)
 }
 
@@ -203,6 +232,29 @@ mod tests {
             );
         }
         assert_eq!(obstacle(&cluster("L")), Some(Obstacle::OnlyNode));
+    }
+
+    #[test]
+    fn a_node_that_cannot_vote_keeps_no_quorum() {
+        let mut status = cluster("LFF");
+        status.nodes[2].standing = "lagging".into();
+        assert_eq!(obstacle(&status), None);
+        status.nodes[2].standing = "cannot-write".into();
+        assert_eq!(obstacle(&status), Some(Obstacle::Quorum));
+    }
+
+    #[test]
+    fn a_rolling_restart_needs_every_node() {
+        let is_allowed = |letters| {
+            let status = cluster(letters);
+            check_rolling(&status, &Machine::find(&status, "n0").expect("a node")).is_ok()
+        };
+        for healthy in ["LF", "Ll", "LFF", "LFFFFFFll"] {
+            assert!(is_allowed(healthy), "{healthy}");
+        }
+        for degraded in ["LU", "LFl", "LFU"] {
+            assert!(!is_allowed(degraded), "{degraded}");
+        }
     }
 
     #[test]
