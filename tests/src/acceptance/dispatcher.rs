@@ -274,9 +274,9 @@ impl Kept {
 fn maintenance(looks: &mut Looks, site: &Site) {
     let mut drained = String::new();
     let order = if looks.suffers("a server is taken out without a drain") {
-        "maintenance"
+        ["maintenance", "--now"]
     } else {
-        "drain"
+        ["drain", "--yes"]
     };
     looks.look(
         "maintenance",
@@ -291,7 +291,7 @@ fn maintenance(looks: &mut Looks, site: &Site) {
                 .map_err(|e| e.to_string())?;
             let mut kept = Kept(stream);
             drained = kept.ask()?;
-            site.cluster.cli(&[order, &drained])?;
+            site.cluster.cli(&[order[0], &drained, order[1]])?;
             let began = Instant::now();
             for device in 200..206 {
                 let by = site.visit(device, 5022)?;

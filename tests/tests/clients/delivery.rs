@@ -224,7 +224,7 @@ fn a_drain_waits_for_the_send_queue() {
     send_job(&client);
     let drain = ["drain", "jobs/printer", "--then", "maintenance", "--force"];
     proxied.site.cli(&drain).ok().unwrap();
-    let status = || proxied.site.cli(&["status"]).text();
+    let status = || proxied.site.cli(&["status", "--wide"]).text();
     sleep(Duration::from_secs(3));
     assert!(!status().contains("MAINT"), "the drain ended early");
     assert_eq!(receive(&server), WHOLE);

@@ -72,12 +72,12 @@ fn drain_with_honour_keeps_sticky_clients_and_refuses_new_ones() {
 
 #[test]
 #[ignore = "end-to-end test: use tests/run"]
-fn drain_with_move_takes_a_returning_client_elsewhere_without_a_failure() {
+fn a_drain_takes_a_returning_client_elsewhere_without_a_failure() {
     require_root!();
     let run = Watched::start(Plan::beside_others());
     let server = the_server(&run.client);
     run.cluster
-        .cli(&["drain", &target(&server), "--sticky", "move"])
+        .cli(&["drain", &target(&server)])
         .expect("drain");
     run.cluster.wait_for_server(&server, "DRAIN");
     let at = Instant::now();
@@ -99,7 +99,10 @@ fn drain_with_wait_ends_when_the_last_session_has_ended() {
     require_root!();
     let cluster = Cluster::start(Plan::beside_others());
     let client = cluster.topology().client(1);
-    let session = Session::open(client, cluster.address_on(PORT), SOON).expect("a session");
+    let mut session = Session::open(client, cluster.address_on(PORT), SOON).expect("a session");
+    // A drain would close a session that has sent no document.
+    let document = "x".repeat(ha_core::routing::jobs::BULK_BYTES as usize);
+    session.echo(&document).expect("a job");
     let server = session.server.clone();
     let node = cluster.plan.members().next().expect("a member");
     std::thread::scope(|scope| {

@@ -100,9 +100,11 @@ fn flows_move_when_their_server_is_taken_out_or_closes_its_port(family: Family) 
         let other = UdpClient::open(machine, None, to);
         assert_eq!(other.insist("one", SOON), first, "and whatever the flow");
     }
-    // A drain keeps sticky clients and flows. Maintenance moves them immediately.
+    // HAProxy's kind of drain keeps sticky clients and flows. Maintenance moves them.
     let target = format!("terminal-servers/{first}");
-    cluster.cli(&["drain", &target]).expect("drain");
+    cluster
+        .cli(&["drain", &target, "--sticky", "honour"])
+        .expect("drain");
     cluster.wait_for_server(&first, "DRAIN");
     assert_eq!(flow.ask("drained", ANSWER).expect("an answer").0, first);
     cluster.cli(&["maintenance", &target]).expect("maintenance");

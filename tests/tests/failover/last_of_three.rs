@@ -28,12 +28,20 @@ fn plan() -> Plan {
     }
 }
 
+/// The nodes that vote and answer.
+fn voters(nodes: &[Node]) -> Vec<&str> {
+    let voting = nodes
+        .iter()
+        .filter(|node| matches!(node.state.as_str(), "leader" | "follower"));
+    voting.map(|node| node.name.as_str()).collect()
+}
+
 #[track_caller]
 fn wait_for_the_only_voter(cluster: &Cluster, node: u8) {
     let name = format!("node-{node}");
     wait::until(&format!("{name} to vote alone"), GIVEN_UP, || {
         let status = cluster.status_at(node)?;
-        if status.critical_nodes() == [name.as_str()] {
+        if voters(&status.nodes) == [name.as_str()] {
             Ok(())
         } else {
             Err(format!("{:?} {:?}", status.fault_tolerance, status.nodes))
@@ -64,9 +72,12 @@ fn one_after_the_other(plan: Plan) {
     let owner = run.owner();
     assert_eq!(owner, 1, "it founded the cluster");
     let began = Instant::now();
+    let status = run.cluster.status().expect("a status");
+    assert_eq!(voters(&status.nodes).len(), 3);
     assert_eq!(
-        run.cluster.status().expect("a status").tolerated_failures(),
-        Some(1)
+        status.critical_nodes(),
+        ["node-1"],
+        "it has the only server"
     );
     run.cluster.kill_machine(3);
     wait_for_the_only_voter(&run.cluster, 1);
@@ -92,7 +103,7 @@ fn one_after_the_other(plan: Plan) {
     run.cluster.restore(3);
     wait::until("three voters again", VOTES_AGAIN, || {
         let status = run.cluster.status_at(1)?;
-        if status.tolerated_failures() == Some(1) {
+        if voters(&status.nodes).len() == 3 {
             Ok(())
         } else {
             Err(format!("{:?} {:?}", status.fault_tolerance, status.nodes))

@@ -157,7 +157,11 @@ fn one(
                 Word::Drain => "drain",
                 Word::Maint => "maintenance",
             };
-            vec![verb, &named, "--force", "--yes"]
+            let at_once = matches!(word, Word::Maint).then_some("--now");
+            [verb, &named, "--force", "--yes"]
+                .into_iter()
+                .chain(at_once)
+                .collect()
         }
         What::Apply(says) => {
             std::fs::write(file, text(&site.config, *says)).expect("a file can be written");

@@ -178,6 +178,7 @@ fn a_package_installs_is_upgraded_and_removed_and_leaves_the_data() {
         "usr/share/bash-completion/completions/ha-cli",
         concat!("usr/share/doc/ha-agent/", "docs/outages/start-here.md"),
         "usr/share/doc/ha-agent/examples/cluster.toml",
+        "usr/share/ha-agent/control.proto",
         "usr/share/ha-agent/prometheus/ha-agent.rules.yml",
         "usr/share/doc/ha-agent/THIRD-PARTY-NOTICES.gz",
     ] {

@@ -40,6 +40,8 @@ fn draining_the_owner_ends_no_session_early(family: Family) {
             let words = [
                 "drain",
                 &name,
+                "--sticky",
+                "honour",
                 "--deadline",
                 "6s",
                 "--then",
@@ -108,13 +110,13 @@ fn drain_reports_sticky_clients_until_they_are_moved() {
     wait::until(
         "the sticky session to be replicated",
         SOON,
-        || match sticky_clients(&[]) {
+        || match sticky_clients(&["--sticky", "honour"]) {
             Some(1) => Ok(()),
             other => Err(format!("{other:?} sticky clients")),
         },
     );
     assert_eq!(visit().expect("a session"), server);
-    assert_eq!(sticky_clients(&["--sticky", "move"]), Some(0));
+    assert_eq!(sticky_clients(&[]), Some(0));
     assert_ne!(visit().expect("a session"), server);
 }
 

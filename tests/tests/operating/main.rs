@@ -9,6 +9,7 @@ mod connectivity;
 mod draining;
 mod examples;
 mod getting_started;
+mod grpc;
 mod hooks;
 mod manual_actions;
 mod membership;

@@ -260,7 +260,7 @@ fn a_default_channel_reports_quorum_loss_but_not_maintenance() {
     ] {
         assert!(log.contains(words), "{words}\n{log}");
     }
-    let logged = log.matches(&format!("{name} set to maintenance")).count();
+    let logged = log.matches(&format!("{name} set to drain")).count();
     assert_eq!(logged, 1, "a restart does not log it again\n{log}");
 }
 

@@ -75,7 +75,7 @@ fn takeover_report(cluster: &Cluster, node: u8) -> Value {
 /// Server 1 must have been stopped after the loss of quorum.
 fn assert_reports(cluster: &Cluster, node: u8, survivor: u8) {
     let serving = format!("node-{survivor} is serving without quorum");
-    let status = wait_for_text("server-1 is DOWN", || cli(cluster, node, "status"));
+    let status = wait_for_text("server-1 is DOWN", || cli(cluster, node, "status --wide"));
     println!("{status}");
     assert!(
         !status.contains("stale") && !status.contains("STOP"),
@@ -117,10 +117,8 @@ fn assert_reports(cluster: &Cluster, node: u8, survivor: u8) {
 /// Only the agents of the `lost` nodes fail, so that their servers remain a choice.
 fn lose_quorum_and_regain_it(nodes: u8, lost: &[u8]) {
     let (mut cluster, receivers) = start(nodes);
-    // JSON has the tolerance of the VIP alone. In the text, the two servers limit it to 1.
-    wait_for_text("a survivor serves", || {
-        cli(&cluster, 1, "status --output json")
-    });
+    // The two servers limit the tolerance to 1.
+    wait_for_text("\"deaths\": 1", || cli(&cluster, 1, "status --output json"));
     let status = wait_for_text("1: any one node can fail", || cli(&cluster, 1, "status"));
     assert!(!status.contains("no redundancy"), "{status}");
     let replicated = devices(&cluster, 20);

@@ -38,8 +38,16 @@ fn a_survivor_returns_its_server_and_replaces_the_lost_node_without_a_reset() {
     wait::until("a survivor", 2 * SOON, || {
         expect(&cluster, "status", CUT_OFF, "`ha-cli return`")
     });
-    expect(&cluster, "return node-2", 0, "only in memory").unwrap();
-    let mut session = wait::until("a session", SOON, || {
+    expect(
+        &cluster,
+        "return node-2",
+        0,
+        "only this node has the change",
+    )
+    .unwrap();
+    cluster.kill_process(2);
+    cluster.start_agent(2);
+    let mut session = wait::until("a session after the restart", 3 * SOON, || {
         Session::open(cluster.topology().client(1), cluster.address(), SOON)
             .map_err(|error| error.to_string())
     });

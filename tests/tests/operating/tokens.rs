@@ -170,7 +170,7 @@ fn removing_a_user_revokes_only_that_users_tokens() {
         made["token"].as_str().expect("a token").to_owned()
     });
     cluster
-        .cli(&["user", "remove", "ops"])
+        .cli(&["user", "remove", "ops", "--yes"])
         .expect("the removal");
     let output = refused(&cluster, 2, &["--token", &removed]);
     assert!(output.contains("revoked"), "{output}");

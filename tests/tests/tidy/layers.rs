@@ -31,7 +31,7 @@ const ALLOWED: &str = "
     agent/directory: ha-certificates ha-core ha-health-check ha-os ldap3 rustls tokio
     agent/trust: ha-certificates ha-core ha-os rustls tokio
     agent/config-edit: ha-config ha-core ha-config-profiles
-    agent/admin-client: ha-config ha-core ha-os ha-proto tokio
+    agent/admin-client: ha-config ha-core ha-os ha-proto tokio tonic
     agent/web: ha-certificates ha-config ha-core ha-config-edit ha-os ha-config-profiles ha-proto ha-admin-client hyper tokio tonic
     agent/node-store: ha-core ha-node ha-os ha-format ha-trust sled
     agent/node-transport: ha-core ha-node ha-os ha-proto ha-trust socket2 tokio tonic

@@ -213,7 +213,11 @@ fn a_foreign_host_keeps_the_address_until_it_leaves(cluster: &Cluster) {
     foreign.sh(&format!("ip address add {vip}/24 dev eth0"));
     stack(cluster, owner).reset_adapter();
     wait_for_retry(cluster);
-    let status = || windows(cluster, owner).run(&[CLI, "status"]).text();
+    let status = || {
+        windows(cluster, owner)
+            .run(&[CLI, "status", "--wide"])
+            .text()
+    };
     eventually("the status to name the other machine", || {
         let status = status();
         has(status.clone(), "failed")?;

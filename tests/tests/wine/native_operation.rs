@@ -294,7 +294,9 @@ fn the_mode_changes_in_the_documented_order(cluster: &Cluster) {
             restart_with(cluster, node, |text| text.replace(from, to));
             eventually(reason, || {
                 has(
-                    windows(cluster, node).run(&[CLI, "status"]).text(),
+                    windows(cluster, node)
+                        .run(&[CLI, "status", "--wide"])
+                        .text(),
                     &format!("node-{node} cannot own the VIP: {reason}"),
                 )
             });

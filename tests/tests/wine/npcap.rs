@@ -96,7 +96,7 @@ fn the_owner_finds_its_gateway(cluster: &Cluster) {
 }
 
 fn status(windows: &Windows) -> String {
-    windows.run(&[CLI, "status"]).text()
+    windows.run(&[CLI, "status", "--wide"]).text()
 }
 
 #[test]

@@ -159,7 +159,7 @@ fn a_domain_user_signs_in(cluster: &Cluster, node: u8) {
     });
     eventually("the warning about the controller's certificate", || {
         let warning = format!("domain controller {address}: certificate expires");
-        has(windows.run(&[CLI, "status"]).text(), &warning)
+        has(windows.run(&[CLI, "status", "--wide"]).text(), &warning)
     });
     apply(&before);
 }

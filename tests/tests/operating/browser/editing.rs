@@ -457,7 +457,7 @@ fn text_editor(cluster: &Cluster) {
     assert!(
         cli(cluster, "rollback", "", "")
             .stderr
-            .contains("without confirmation")
+            .contains("confirmation required")
     );
 }
 

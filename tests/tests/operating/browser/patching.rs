@@ -12,6 +12,7 @@ use ha_tests::wait;
 use serde_json::json;
 
 use super::{HOSTILE, WebUi};
+use crate::grpc::Grpcurl;
 
 /// The browser loads the machine, and an unplanned failover would reset the open job.
 pub(super) fn start() -> Cluster {
@@ -170,6 +171,103 @@ fn a_window_is_scheduled_in_the_zone_of_the_browser_and_cancelled() {
 
 #[test]
 #[ignore = "end-to-end test: use tests/run"]
+fn the_browser_the_command_and_grpc_give_the_same_answers() {
+    require_root!("chromium", "chromedriver", "curl", "grpcurl", "jq");
+    let cluster = start();
+    cluster.make_owner(1, SOON);
+    let ui = WebUi::start(&cluster);
+    let grpc = Grpcurl::connect(&cluster);
+    ui.sign_in("operator");
+    let window = ["maintenance", "node-2", "--at", "now", "--for", "1h"];
+    for (action, page, command, end) in [
+        (
+            "drain",
+            "/change?do=drain&target=node-2",
+            &["drain", "node-2", "--wait"][..],
+            "node-2 is drained",
+        ),
+        (
+            "patch",
+            "/change?do=patch&target=node-2",
+            &["patch", "node-2"],
+            "node-2 is empty and can be patched",
+        ),
+        (
+            "window",
+            "/patch/node-2/windows",
+            &window,
+            "node-2 is empty and can be patched",
+        ),
+    ] {
+        let deadline_ms = if action == "patch" { 1_800_000 } else { 0 };
+        let request = json!({ "action": action, "target": "node-2", "deadline_ms": deadline_ms });
+        let effects = grpc.call("PreviewMaintenance", &request)["effects"].clone();
+        ui.visit(page);
+        for effect in effects.as_array().expect("effects") {
+            ui.wait_for("main", effect.as_str().expect("a sentence"));
+        }
+        assert_eq!(cluster.cli_json(command).expect(action)["effects"], effects);
+        ui.visit(&format!("/patch/node-2?do={action}"));
+        ui.wait_for("#progress", end);
+        assert_eq!(
+            grpc.call("PreviewMaintenance", &request)["progress"]["text"],
+            end
+        );
+        cluster.cli(&["return", "node-2"]).expect("a return");
+    }
+}
+
+#[test]
+#[ignore = "end-to-end test: use tests/run"]
+fn a_dialog_shows_a_refusal_first_and_a_stale_one_changes_nothing() {
+    require_root!("chromium", "chromedriver", "curl");
+    let cluster = start();
+    cluster.make_owner(1, SOON);
+    let ui = WebUi::start(&cluster);
+    let run = |words: &[&str]| cluster.cli(words).expect("a command");
+    let admin = || cluster.cli_json(&["status"]).expect("a status")["nodes"][1]["admin"].clone();
+    ui.sign_in("operator");
+
+    run(&["drain", "node-2"]);
+    ui.visit("/change?do=patch&target=node-3");
+    ui.wait_for("[role=alert]", "node-2");
+    assert!(ui.has("input[name=force]"));
+    ui.inspect("patch-refused");
+
+    ui.visit("/change?do=return&target=node-2");
+    run(&["patch", "node-2", "--reason", "disk swap"]);
+    ui.submit(&[]);
+    ui.wait_for("[role=alert]", "has changed since you opened this page");
+    assert_eq!(admin(), "maint");
+    ui.submit(&[]);
+    ui.wait_for("#progress", "node-2 is in service");
+
+    let now = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .expect("a clock");
+    let soon = format!("{} UTC", time_of_day(now + Duration::from_secs(8)));
+    run(&[
+        "maintenance",
+        "node-2",
+        "--at",
+        &soon,
+        "--for",
+        "1h",
+        "--drain",
+        "0",
+    ]);
+    ui.visit("/patch/node-2/windows");
+    ui.wait_for("#windows", "Cancel this window");
+    wait::until("the window", 2 * SOON, || {
+        (admin() == "maint").then_some(()).ok_or_else(String::new)
+    });
+    ui.follow("#windows button");
+    ui.wait_for("#windows", "its window may have begun");
+    assert_eq!(admin(), "maint");
+}
+
+#[test]
+#[ignore = "end-to-end test: use tests/run"]
 fn three_scripts_that_start_together_take_turns() {
     require_root!();
     let cluster = start();
@@ -241,17 +339,18 @@ fn the_commands_empty_every_server_of_a_machine() {
         ["a1", "b1", "c1"].map(|name| status.server(name).to_owned())
     };
     run(&["maintenance", "b/b1"]);
-    let emptied =
-        json!({ "machine": "10.77.0.51", "result": "empty", "servers": ["a/a1", "b/b1"] });
     for _ in 0..2 {
-        assert_eq!(run(&["patch", "a/a1"]), emptied);
+        let emptied = run(&["patch", "a/a1"]);
+        assert_eq!(emptied["machine"], "10.77.0.51");
+        assert_eq!(emptied["result"], "empty");
+        assert_eq!(emptied["servers"], json!(["a/a1", "b/b1"]));
     }
     let last = cluster
         .cli(&["patch", "b/b2", "--yes"])
         .expect_err("the last servers");
     assert!(last.contains("--force"), "{last}");
     for _ in 0..2 {
-        assert_eq!(run(&["return", "10.77.0.51"])["result"], "in_service");
+        assert_eq!(run(&["return", "a/a1"])["result"], "in_service");
         assert_eq!(states(), ["no check", "MAINT", "no check"]);
     }
 
@@ -279,6 +378,9 @@ fn the_commands_empty_every_server_of_a_machine() {
     });
     run(&["return", "node-1"]);
     assert_eq!(states(), ["no check", "MAINT", "no check"]);
+
+    run(&["return", "10.77.0.51"]);
+    assert_eq!(states(), ["no check"; 3]);
 
     let mut job = start_job(connect(&cluster));
     let server = server_of(&cluster, &cluster.topology().client(1).ip4().to_string());

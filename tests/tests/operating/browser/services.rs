@@ -210,10 +210,7 @@ fn the_pages_follow_the_cluster_into_an_outage() {
     ui.wait_for("#quorum", "last known state");
     assert!(ui.has("#technical[open]"));
     inspect_all(&ui, "no-quorum");
-    ui.wait_for(
-        "#verdict[data-health=critical]",
-        "Services are probably down",
-    );
+    ui.wait_for("#verdict[data-health=critical]", "probably stopped");
 
     // A frozen agent closes no connection: it only falls silent.
     cluster.freeze(standby);
@@ -221,7 +218,7 @@ fn the_pages_follow_the_cluster_into_an_outage() {
     assert_status(&ui, "unknown", "No connection");
     ui.inspect("services-offline");
     cluster.thaw(standby);
-    ui.wait_for("#verdict", "Services are probably down");
+    ui.wait_for("#verdict", "probably stopped");
     assert!(ui.has("#connection:empty"));
 
     // A form has no stream, and keeps its input.
@@ -281,7 +278,7 @@ fn the_remaining_pages_are_usable_in_an_outage() {
     for node in [2, 3] {
         cluster.kill_process(node);
     }
-    ui.wait_for("#verdict", "Services are probably down");
+    ui.wait_for("#verdict", "probably stopped");
     inspect(
         "no-quorum",
         &[
