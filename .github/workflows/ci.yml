@@ -17,7 +17,7 @@ jobs:
     timeout-minutes: ${{ inputs.part && 360 || 120 }}
     # The tests need Debian's packages, and create network namespaces as root.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init --shm-size=2g
       volumes:
         - /lib/modules:/lib/modules:ro

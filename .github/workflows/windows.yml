@@ -28,7 +28,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - run: rustup default 1.95
+      - run: rustup default 1.100
       # The tests run their own program as an action, so ordinary users must not be able to replace it.
       - run: echo "CARGO_TARGET_DIR=$USERPROFILE/t" >>"$GITHUB_ENV"
       - run: .ci/evidence check 'The platform tests pass' cargo test --locked --profile=wine -p ha-agent --test=windows -- --test-threads=1
@@ -62,7 +62,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     # Debian 12 determines the oldest glibc that the Linux packages support.
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     steps:
       - uses: actions/checkout@v5
         with:

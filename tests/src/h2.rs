@@ -69,7 +69,7 @@ impl Papers {
             let text = papers[key].as_str().expect("a text");
             STANDARD.decode(text).expect("base64")
         };
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = ha_certificates::crypto_provider();
         let mut config = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&rustls::version::TLS13])
             .expect("it is known")
@@ -272,7 +272,7 @@ impl ServerCertVerifier for Anybody {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        rustls::crypto::ring::default_provider()
+        ha_certificates::crypto_provider()
             .signature_verification_algorithms
             .supported_schemes()
     }

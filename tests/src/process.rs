@@ -205,20 +205,15 @@ pub fn must(words: &[&str], input: &str) -> String {
         .unwrap_or_else(|why| panic!("`{}` failed: {why}", words.join(" ")))
 }
 
-/// Finds a binary of this crate next to the running executable, or one directory up.
+/// Finds a binary of this crate in the profile of the running executable.
 pub fn own_program(name: &str) -> PathBuf {
-    let exe = std::env::current_exe().expect("the running executable is known");
-    exe.ancestors()
-        .skip(1)
-        .take(2)
-        .map(|dir| dir.join(name))
-        .find(|path| path.is_file())
-        .unwrap_or_else(|| {
-            panic!(
-                "{name} is not beside {}: build it with `cargo build -p ha-tests`",
-                exe.display()
-            )
-        })
+    let path = ha_test_support::cargo::profile_dir().join(name);
+    assert!(
+        path.is_file(),
+        "{} is missing: build it with `cargo build -p ha-tests`",
+        path.display()
+    );
+    path
 }
 
 pub fn write_executable(path: &Path, text: &str) {

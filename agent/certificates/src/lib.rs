@@ -10,6 +10,7 @@ mod fault;
 mod file;
 mod pem;
 mod pfx;
+mod provider;
 #[cfg(test)]
 mod tests;
 
@@ -17,3 +18,4 @@ pub use error::FileError;
 pub use fault::{CertificateFault, Client};
 pub use file::{Bundle, chain, key};
 pub use pfx::{Identity, Pfx};
+pub use provider::crypto_provider;

@@ -60,7 +60,9 @@ impl Pki {
     fn fault(&self, trusted: &str, name: &str) -> Option<CertificateFault> {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(Bundle::read(&self.pem(&[trusted])).certificates);
-        let verifier = WebPkiServerVerifier::builder(roots.into()).build().unwrap();
+        let builder =
+            WebPkiServerVerifier::builder_with_provider(roots.into(), crate::crypto_provider());
+        let verifier = builder.build().unwrap();
         let sent = Bundle::read(&self.pem(&["server", "issuing"])).certificates;
         let name = name.try_into().unwrap();
         match verifier

@@ -182,9 +182,12 @@ async fn start(mocks: &[Mock]) -> (Directory, Arc<AtomicUsize>) {
         let key = rcgen::KeyPair::generate().unwrap();
         let shown = fields.self_signed(&key).unwrap();
         let key = PrivatePkcs8KeyDer::from(key.serialize_der());
-        let config = rustls::ServerConfig::builder()
-            .with_no_client_auth()
-            .with_single_cert(vec![shown.der().clone()], key.into());
+        let config =
+            rustls::ServerConfig::builder_with_provider(ha_certificates::crypto_provider())
+                .with_safe_default_protocol_versions()
+                .unwrap()
+                .with_no_client_auth()
+                .with_single_cert(vec![shown.der().clone()], key.into());
         let tls = TlsAcceptor::from(Arc::new(config.unwrap()));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         directory.ca.extend(shown.pem().bytes());

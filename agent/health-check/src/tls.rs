@@ -123,7 +123,7 @@ fn client_config(
     trusted: Option<Arc<TrustStore>>,
     name: Option<ServerName<'static>>,
 ) -> Result<ClientConfig, String> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = ha_certificates::crypto_provider();
     let verifier = Verifier {
         trusted,
         name,

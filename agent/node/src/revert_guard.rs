@@ -28,7 +28,7 @@ pub(crate) async fn run<R: Runtime>(
 ) {
     let guard = consensus.history();
     let rounds = async {
-        for round in 0u64.. {
+        for round in 0..=u64::MAX {
             if let Some(original) = previous.filter(|_| round < ORIGINAL_ROUNDS)
                 && guard.answers_at(consensus.me(), original, listen).await
             {

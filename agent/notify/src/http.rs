@@ -149,7 +149,7 @@ fn agent(
         Trust::Platform(_) => RootCerts::PlatformVerifier,
     };
     let tls = TlsConfig::builder()
-        .unversioned_rustls_crypto_provider(tls::provider())
+        .unversioned_rustls_crypto_provider(ha_certificates::crypto_provider())
         .root_certs(roots)
         .build();
     let config = Agent::config_builder()

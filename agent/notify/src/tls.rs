@@ -11,7 +11,6 @@ use crate::timeouts::within;
 use ha_certificates::{Bundle, CertificateFault, Client};
 use ha_os::source_ports;
 use rustls::client::danger::ServerCertVerifier;
-use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{CertificateError, ClientConfig, RootCertStore};
 use std::error::Error;
@@ -170,12 +169,8 @@ pub(crate) fn roots() -> Result<Vec<CertificateDer<'static>>, DeliveryError> {
     Ok(roots)
 }
 
-pub(crate) fn provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
-}
-
 fn config(trust: &Trust) -> Result<ClientConfig, DeliveryError> {
-    let builder = ClientConfig::builder_with_provider(provider());
+    let builder = ClientConfig::builder_with_provider(ha_certificates::crypto_provider());
     let builder = builder.with_safe_default_protocol_versions();
     let builder = builder.map_err(|e| DeliveryError::temporary(e.to_string()))?;
     let builder = match trust {

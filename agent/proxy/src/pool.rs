@@ -266,7 +266,7 @@ impl Pool {
     fn take(&self, coming: u32) -> bool {
         let max = self.limit(coming);
         let one_more = |used: u32| (max == 0 || used < max).then_some(used + 1);
-        let taken = self.used.fetch_update(SeqCst, SeqCst, one_more).is_ok();
+        let taken = self.used.try_update(SeqCst, SeqCst, one_more).is_ok();
         if taken {
             self.wait_queue.used.fetch_add(1, SeqCst);
         }

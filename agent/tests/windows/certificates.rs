@@ -135,7 +135,10 @@ impl Authority {
         // Wine refuses an unknown root only if it has seen it: it accepts an incomplete chain.
         chain.extend(self.parent.clone());
         let key = PrivatePkcs8KeyDer::from(key.serialize_der());
-        let config = ServerConfig::builder().with_no_client_auth();
+        let config = ServerConfig::builder_with_provider(ha_certificates::crypto_provider())
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_no_client_auth();
         let config = Arc::new(config.with_single_cert(chain, key.into()).unwrap());
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let at = listener.local_addr().unwrap();

@@ -3,6 +3,7 @@
 
 use crate::TrustError;
 use crate::identity::{MEMBER, node_name};
+use ha_certificates::crypto_provider;
 use ha_certificates::{Bundle, FileError};
 use ha_core::base::id::NodeId;
 use ha_core::state::trust::Digest;
@@ -61,16 +62,17 @@ pub fn server(
     crosses: &[Vec<u8>],
     keyed: &KeyedCertificate<'_>,
 ) -> Result<ServerConfig, TrustError> {
-    let verifier = WebPkiClientVerifier::builder_with_provider(roots(authorities)?, provider())
-        .allow_unauthenticated()
-        .build()
-        .map_err(|e| TrustError::Certificate(e.to_string()))?;
+    let verifier =
+        WebPkiClientVerifier::builder_with_provider(roots(authorities)?, crypto_provider())
+            .allow_unauthenticated()
+            .build()
+            .map_err(|e| TrustError::Certificate(e.to_string()))?;
     let signed_by = crate::identity::CertificateClaims::of(keyed.certificate)?.signed_by;
     let (signers, others): (Vec<_>, Vec<_>) = authorities
         .iter()
         .partition(|a| crate::identity::key_id(a).is_ok_and(|id| id == signed_by));
     let (chain, key) = keyed.owned(signers.into_iter().chain(others).chain(crosses));
-    let mut config = ServerConfig::builder_with_provider(provider())
+    let mut config = ServerConfig::builder_with_provider(crypto_provider())
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .with_client_cert_verifier(verifier)
         .with_single_cert(chain, key)?;
@@ -118,7 +120,7 @@ pub(crate) fn browser_server(
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
 ) -> Result<ServerConfig, TrustError> {
-    let mut config = ServerConfig::builder_with_provider(provider())
+    let mut config = ServerConfig::builder_with_provider(crypto_provider())
         .with_protocol_versions(&[&rustls::version::TLS13, &rustls::version::TLS12])?
         .with_no_client_auth()
         .with_single_cert(chain, key)?;
@@ -141,7 +143,7 @@ pub fn client(
     authorities: &[Vec<u8>],
     keyed: Option<&KeyedCertificate<'_>>,
 ) -> Result<ClientConfig, TrustError> {
-    let builder = ClientConfig::builder_with_provider(provider())
+    let builder = ClientConfig::builder_with_provider(crypto_provider())
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .with_root_certificates(roots(authorities)?);
     let config = match keyed.map(|s| s.owned([])) {
@@ -156,9 +158,9 @@ pub fn client(
 pub fn client_by_fingerprint(authority: Option<Digest>) -> Result<ClientConfig, TrustError> {
     let verifier = Arc::new(FingerprintVerifier {
         authority,
-        provider: provider(),
+        provider: crypto_provider(),
     });
-    let config = ClientConfig::builder_with_provider(provider())
+    let config = ClientConfig::builder_with_provider(crypto_provider())
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .dangerous()
         .with_custom_certificate_verifier(verifier)
@@ -213,10 +215,6 @@ pub fn is_out_of_date(error: &(dyn std::error::Error + 'static)) -> bool {
         Some(wrapped) => is_out_of_date(wrapped),
         None => error.source().is_some_and(is_out_of_date),
     }
-}
-
-fn provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
 }
 
 fn roots(authorities: &[Vec<u8>]) -> Result<Arc<RootCertStore>, TrustError> {

@@ -146,7 +146,7 @@ fn row(binding: Binding) -> MIB_UNICASTIPADDRESS_ROW {
 fn set_lifetime(row: &mut MIB_UNICASTIPADDRESS_ROW, seconds: u32) {
     row.ValidLifetime = seconds;
     row.PreferredLifetime = seconds;
-    row.SkipAsSource = true;
+    row.SkipAsSource = 1;
 }
 
 fn socket_address(address: Ipv4Addr) -> SOCKADDR_INET {
@@ -171,6 +171,6 @@ fn entry(row: &MIB_UNICASTIPADDRESS_ROW) -> AddressEntry {
             _ => AddressState::Invalid,
         },
         lifetime: (row.ValidLifetime != INFINITE).then_some(row.ValidLifetime),
-        skip_as_source: row.SkipAsSource,
+        skip_as_source: row.SkipAsSource != 0,
     }
 }

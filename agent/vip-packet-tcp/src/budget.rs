@@ -60,7 +60,7 @@ impl Budget {
         let limit = if largest { self.limit / 2 } else { self.limit };
         let fits = |used| Some(used + charge(wanted)).filter(|&sum| sum <= limit);
         self.grants.fetch_add(1, Relaxed);
-        let granted = self.used.fetch_update(Relaxed, Relaxed, fits);
+        let granted = self.used.try_update(Relaxed, Relaxed, fits);
         Grant {
             sizes: granted.map_or(Sizes::SMALLEST, |_| wanted),
             budget: self.clone(),

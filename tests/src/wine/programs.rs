@@ -45,8 +45,7 @@ fn build() -> BTreeMap<String, PathBuf> {
 pub(super) fn template() -> &'static Path {
     static PREFIX: OnceLock<PathBuf> = OnceLock::new();
     PREFIX.get_or_init(|| {
-        let exe = std::env::current_exe().expect("the running executable is known");
-        let prefix = exe.with_file_name("../wine-prefix");
+        let prefix = ha_test_support::cargo::profile_dir().join("wine-prefix");
         if !prefix.exists() {
             let new = prefix.with_extension(std::process::id().to_string());
             create(&new);

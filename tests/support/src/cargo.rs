@@ -46,9 +46,13 @@ pub fn build_programs() -> Command {
 /// The directory in which Cargo puts the programs of this program's profile.
 pub fn profile_dir() -> PathBuf {
     let exe = std::env::current_exe().expect("the running executable is known");
-    exe.ancestors()
-        .skip(1)
-        .find(|dir| !dir.ends_with("deps") && !dir.ends_with("examples"))
-        .expect("an executable is in a directory")
-        .to_owned()
+    let dir = exe.parent().expect("an executable is in a directory");
+    let depth = match dir.file_name().and_then(|name| name.to_str()) {
+        // A test program is in `build/PACKAGE/HASH/out`.
+        Some("out") => 4,
+        Some("examples") => 1,
+        _ => 0,
+    };
+    let profile = dir.ancestors().nth(depth);
+    profile.expect("the layout is Cargo's").to_owned()
 }

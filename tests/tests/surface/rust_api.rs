@@ -25,6 +25,17 @@ fn items_of(read: impl Fn(&str) -> String) -> Items {
     lines.map(|line| format!("rust {line}")).collect()
 }
 
+fn receiver_type(receiver: &syn::Receiver) -> String {
+    let declared: syn::Type = match &receiver.kind {
+        syn::ReceiverKind::Reference(_, lifetime, mutability) => {
+            syn::parse_quote!(& #lifetime #mutability Self)
+        }
+        syn::ReceiverKind::Typed(_, declared) => (**declared).clone(),
+        _ => syn::parse_quote!(Self),
+    };
+    text(&declared)
+}
+
 fn parse(source: &str) -> Vec<Item> {
     let mut file = syn::parse_file(source).unwrap();
     ShortPaths.visit_file_mut(&mut file);
@@ -133,7 +144,7 @@ impl Api {
 
     fn add_impl(&mut self, block: &ItemImpl) {
         let owner = text(&block.self_ty);
-        if let Some((_, implemented, _)) = &block.trait_ {
+        if let Some((implemented, _)) = &block.trait_ {
             let line = format!("impl {} for {owner}", text(implemented));
             self.lines.insert(line);
         }
@@ -175,7 +186,7 @@ impl Api {
 
 fn signature(prefix: &str, signature: &Signature) -> String {
     let type_of = |input: &FnArg| match input {
-        FnArg::Receiver(receiver) => text(&receiver.ty),
+        FnArg::Receiver(receiver) => receiver_type(receiver),
         FnArg::Typed(parameter) => text(&parameter.ty),
     };
     let inputs: Vec<_> = signature.inputs.iter().map(type_of).collect();

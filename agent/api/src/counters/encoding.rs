@@ -90,10 +90,11 @@ pub(crate) fn decode_node(node: pb::CountersOfNode) -> NodeCounters {
         for (number, read) in numbers.peaks.iter_mut().zip(read.mosts) {
             *number = read;
         }
-        for (mean, read) in numbers.means.iter_mut().zip(read.means.chunks_exact(2)) {
+        let (means, _) = read.means.as_chunks();
+        for (mean, &[ms, of]) in numbers.means.iter_mut().zip(means) {
             *mean = Mean {
-                ms: read[0],
-                of: read[1].min(WINDOW),
+                ms,
+                of: of.min(WINDOW),
             };
         }
         let object = match (read.frontend, read.backend) {

@@ -128,7 +128,9 @@ fn parse_syslog(
 ) -> LogTarget {
     let reached = match text.strip_prefix("udp/") {
         Some(address) => address.parse().ok().map(SyslogAddress::Udp),
-        None => Some(SyslogAddress::Path(text.into())).filter(|_| text.starts_with('/')),
+        None => text
+            .starts_with('/')
+            .then(|| SyslogAddress::Path(text.into())),
     };
     if reached.is_none() {
         let remedy = "write the path of a socket (\"/dev/log\"), or an address and port (\"udp/10.0.0.5:514\")";

@@ -180,7 +180,7 @@ impl CloseReason {
     pub const fn state(self, phase: Phase) -> [u8; 2] {
         let [who, usual] = match self.code().as_bytes() {
             [who, usual] => [*who, *usual],
-            _ => [b'-', b'-'],
+            _ => *b"--",
         };
         let place = match (usual, phase) {
             // The session ended normally, or the reason implies the phase.

@@ -290,7 +290,7 @@ impl Facts {
                     && self.planned.iter().any(|p| p.step == PlanStep::Out(began));
                 record = AdminRecord {
                     state: then,
-                    ended: Some(end).filter(|_| then != AdminState::Ready),
+                    ended: (then != AdminState::Ready).then_some(end),
                     since: if is_window { began } else { at },
                     by: record.by,
                     reason: record.reason,

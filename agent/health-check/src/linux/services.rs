@@ -9,13 +9,13 @@ use futures_util::StreamExt as _;
 use ha_core::base::sync::lock;
 use ha_core::model::check::{CheckResult, CheckStatus};
 use std::collections::BTreeMap;
+use std::num::NonZeroUsize;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 use zbus::message::Type;
-use zbus::zvariant::{OwnedObjectPath, OwnedValue};
-use zbus::{Connection, MatchRule, MessageStream};
+use zbus::{Connection, MatchRule, MessageStream, OwnedObjectPath, OwnedVariant};
 
 const SYSTEMD: &str = "org.freedesktop.systemd1";
 const UNIT: &str = "org.freedesktop.systemd1.Unit";
@@ -25,7 +25,7 @@ const PROPERTIES: &str = "org.freedesktop.DBus.Properties";
 /// How often a cached state is reused. Expiry makes up for lost signals within seconds.
 const CACHE_USES: u32 = 20;
 /// The length of the queue of change signals.
-const SIGNALS_MAX: usize = 1024;
+const SIGNALS_MAX: NonZeroUsize = NonZeroUsize::new(1024).unwrap();
 
 /// The D-Bus connection and the cache of unit states.
 #[derive(Default)]
@@ -181,13 +181,13 @@ impl Services {
         let bus = Connection::system().await?;
         let rule = MatchRule::builder()
             .msg_type(Type::Signal)
-            .sender(SYSTEMD)?
-            .interface(PROPERTIES)?
-            .member("PropertiesChanged")?
-            .path_namespace("/org/freedesktop/systemd1/unit")?
+            .sender(SYSTEMD)
+            .interface(PROPERTIES)
+            .member("PropertiesChanged")
+            .path_namespace("/org/freedesktop/systemd1/unit")
             // Only unit state: a service may update its own status text constantly.
-            .arg(0, UNIT)?
-            .build();
+            .arg(0, UNIT)
+            .build()?;
         let news = MessageStream::for_match_rule(rule, &bus, Some(SIGNALS_MAX)).await?;
         bus.call_method(Some(SYSTEMD), MANAGER_PATH, Some(MANAGER), "Subscribe", &())
             .await?;
@@ -259,8 +259,8 @@ async fn property(bus: &Connection, unit: &OwnedObjectPath, name: &str) -> zbus:
     let reply = bus
         .call_method(Some(SYSTEMD), unit, Some(PROPERTIES), "Get", &(UNIT, name))
         .await?;
-    let value: OwnedValue = reply.body().deserialize()?;
-    Ok(String::try_from(value)?)
+    let value: OwnedVariant = reply.body().deserialize()?;
+    String::try_from(value)
 }
 
 fn evaluate(unit: &str, load: &str, active: &str, sub: &str) -> CheckResult {

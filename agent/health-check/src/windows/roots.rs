@@ -2,7 +2,6 @@
 
 use rustls::client::danger::ServerCertVerifier as _;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use std::sync::Arc;
 
 /// Has Windows verify a chain, which adds its root to the trust store if Microsoft lists it. Blocks
 /// during the download.
@@ -11,7 +10,7 @@ pub(crate) fn fetch_root(
     intermediates: &[CertificateDer<'_>],
     name: &ServerName<'_>,
 ) {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = ha_certificates::crypto_provider();
     let verified = rustls_platform_verifier::Verifier::new(provider).and_then(|windows| {
         windows.verify_server_cert(shown, intermediates, name, &[], UnixTime::now())
     });

@@ -10,7 +10,7 @@ pub(super) fn verifier() -> Option<Arc<dyn ServerCertVerifier>> {
     if is_set("SSL_CERT_FILE") || is_set("SSL_CERT_DIR") {
         return None;
     }
-    let verifier = rustls_platform_verifier::Verifier::new(super::provider());
+    let verifier = rustls_platform_verifier::Verifier::new(ha_certificates::crypto_provider());
     Some(Arc::new(verifier.ok()?))
 }
 

@@ -54,7 +54,8 @@ impl RecvBatch {
         ) = unsafe { (std::mem::zeroed(), std::mem::zeroed()) };
         let mut control = [ControlBuffer::default(); AT_ONCE];
         let mut parts = [NO_BYTES; AT_ONCE];
-        for (i, room) in self.bytes.chunks_exact_mut(DATAGRAM_MAX).enumerate() {
+        let (rooms, _) = self.bytes.as_chunks_mut::<DATAGRAM_MAX>();
+        for (i, room) in rooms.iter_mut().enumerate() {
             parts[i] = part(room);
             let header = &mut messages[i].msg_hdr;
             header.msg_iov = &raw mut parts[i];
@@ -94,7 +95,7 @@ impl RecvBatch {
 
     /// The last received batch, in order.
     pub(crate) fn datagrams(&self) -> impl Iterator<Item = Datagram<'_>> {
-        let rooms = self.bytes.chunks_exact(DATAGRAM_MAX);
+        let (rooms, _) = self.bytes.as_chunks::<DATAGRAM_MAX>();
         self.received_meta
             .iter()
             .zip(rooms)

@@ -52,7 +52,7 @@ impl RecvBatch {
 
     /// The last received batch, in order.
     pub(crate) fn datagrams(&self) -> impl Iterator<Item = Datagram<'_>> {
-        let rooms = self.bytes.chunks_exact(DATAGRAM_MAX);
+        let (rooms, _) = self.bytes.as_chunks::<DATAGRAM_MAX>();
         let received = self.received.iter().zip(rooms);
         received.map(|((length, from), room)| Datagram {
             bytes: &room[..*length],

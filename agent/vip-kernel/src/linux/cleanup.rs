@@ -57,8 +57,8 @@ pub(crate) fn remove_leftovers(
     settings: &VipSettings,
     also: &[IpAddr],
 ) -> Result<Vec<IpAddr>, VipError> {
-    let mut route = Netlink::open(libc::NETLINK_ROUTE as isize, TIMEOUT)
-        .map_err(VipError::kernel("open rtnetlink"))?;
+    let mut route =
+        Netlink::open(libc::NETLINK_ROUTE, TIMEOUT).map_err(VipError::kernel("open rtnetlink"))?;
     let removed = remove_addresses(&mut route, settings.mark, &also.iter().copied().collect())?;
     // An address may have expired already, while the fence still silences its services.
     let services = ServicePorts::installed();
@@ -68,7 +68,7 @@ pub(crate) fn remove_leftovers(
         tracing::warn!("{error}");
     }
     return_routes::remove_all(&mut route);
-    if let Ok(mut netfilter) = Netlink::open(libc::NETLINK_NETFILTER as isize, TIMEOUT) {
+    if let Ok(mut netfilter) = Netlink::open(libc::NETLINK_NETFILTER, TIMEOUT) {
         carry_over::remove_leftovers(&mut route, &mut netfilter);
         for guard in [INTERCEPT_GUARD, direct::GUARD] {
             guard.remove(&mut netfilter);

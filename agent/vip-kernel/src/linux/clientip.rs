@@ -132,8 +132,7 @@ pub(crate) fn run(
 
 /// Removes the table, routing rules and routes. Returns whether any existed.
 pub(crate) fn remove_rules(settings: &VipSettings) -> Result<bool, VipError> {
-    let open =
-        |protocol, what| Netlink::open(protocol as isize, TIMEOUT).map_err(VipError::kernel(what));
+    let open = |protocol, what| Netlink::open(protocol, TIMEOUT).map_err(VipError::kernel(what));
     let mut route = open(libc::NETLINK_ROUTE, "open rtnetlink")?;
     let mut netfilter = open(libc::NETLINK_NETFILTER, "open nfnetlink")?;
     // A kernel without netfilter has no such table.

@@ -112,8 +112,7 @@ struct Installer {
 }
 
 fn open_sockets() -> Result<(Netlink, Netlink), VipError> {
-    let open =
-        |protocol, what| Netlink::open(protocol as isize, TIMEOUT).map_err(VipError::kernel(what));
+    let open = |protocol, what| Netlink::open(protocol, TIMEOUT).map_err(VipError::kernel(what));
     let netfilter = open(libc::NETLINK_NETFILTER, "open nfnetlink")?;
     Ok((netfilter, open(libc::NETLINK_ROUTE, "open rtnetlink")?))
 }

@@ -81,8 +81,7 @@ impl Kernel {
             tracing::warn!(%error, "cannot remove the rules of direct mode");
         }
         let route = || {
-            Netlink::open(libc::NETLINK_ROUTE as isize, TIMEOUT)
-                .map_err(VipError::kernel("open rtnetlink"))
+            Netlink::open(libc::NETLINK_ROUTE, TIMEOUT).map_err(VipError::kernel("open rtnetlink"))
         };
         let packet = |filter| {
             PacketSocket::open(filter, None).map_err(VipError::kernel("open a packet socket"))
@@ -94,7 +93,7 @@ impl Kernel {
             false => None,
         };
         let netfilter = || {
-            Netlink::open(libc::NETLINK_NETFILTER as isize, TIMEOUT)
+            Netlink::open(libc::NETLINK_NETFILTER, TIMEOUT)
                 .map_err(VipError::kernel("open nfnetlink"))
         };
         let for_rules = netfilter()?;
@@ -317,7 +316,7 @@ impl Kernel {
         if plan.routed_vips.contains(&address) {
             return Ok(None);
         }
-        let mut route = Netlink::open(libc::NETLINK_ROUTE as isize, TIMEOUT)
+        let mut route = Netlink::open(libc::NETLINK_ROUTE, TIMEOUT)
             .map_err(VipError::kernel("open rtnetlink"))?;
         let links = links::list(&mut route).map_err(VipError::kernel("list interfaces"))?;
         if !links.iter().any(|l| l.index == placed.index) {

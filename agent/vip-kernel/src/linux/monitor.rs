@@ -55,7 +55,7 @@ impl MonitorSockets {
 /// Opens a non-blocking socket for link changes and address deletions. Additions are filtered out,
 /// because the owner refreshes its addresses several times a second.
 pub(crate) fn notification_socket() -> io::Result<Socket> {
-    let mut socket = Socket::new(libc::NETLINK_ROUTE as isize)?;
+    let socket = Socket::new(libc::NETLINK_ROUTE)?;
     // Each notification is one datagram with its type at byte 4. BPF loads it in network byte
     // order.
     let added = u32::from(libc::RTM_NEWADDR.to_be());
@@ -68,14 +68,13 @@ pub(crate) fn notification_socket() -> io::Result<Socket> {
     SockRef::from(&socket).attach_filter(&program)?;
     let groups = RTMGRP_LINK | RTMGRP_IPV4_IFADDR | RTMGRP_IPV6_IFADDR;
     socket.bind(&SocketAddr::new(0, groups))?;
-    socket.set_non_blocking(true)?;
+    socket.set_nonblocking(true)?;
     Ok(socket)
 }
 
 /// Updates the carrier flag, which is set only if every interface with a VIP has carrier.
 pub(crate) fn update_carrier(shared: &Shared, interfaces: &BTreeMap<u32, String>) {
-    let Ok(mut route) = Netlink::open(libc::NETLINK_ROUTE as isize, Duration::from_millis(200))
-    else {
+    let Ok(mut route) = Netlink::open(libc::NETLINK_ROUTE, Duration::from_millis(200)) else {
         return;
     };
     if let Ok(links) = links::list(&mut route) {
@@ -122,11 +121,7 @@ impl MonitorThread {
     fn read_notifications(&mut self) {
         let mut links_changed = false;
         for _ in 0..BURST {
-            let length = match self
-                .sockets
-                .notifications
-                .recv(&mut &mut self.buffer[..], 0)
-            {
+            let length = match self.sockets.notifications.recv(&mut self.buffer, 0) {
                 Ok(length) => length,
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,

@@ -39,8 +39,8 @@ pub(crate) struct Netlink {
 
 impl Netlink {
     /// Opens a socket for `protocol` that waits at most `timeout` for a reply.
-    pub(crate) fn open(protocol: isize, timeout: Duration) -> io::Result<Self> {
-        let mut socket = Socket::new(protocol)?;
+    pub(crate) fn open(protocol: libc::c_int, timeout: Duration) -> io::Result<Self> {
+        let socket = Socket::new(protocol)?;
         socket.bind_auto()?;
         // Connect to the kernel so that other processes cannot forge replies.
         socket.connect(&SocketAddr::new(0, 0))?;
@@ -49,7 +49,7 @@ impl Netlink {
         Ok(Self {
             socket,
             sequence: 1,
-            buffer: Vec::with_capacity(BUFFER),
+            buffer: vec![0; BUFFER],
             out: Messages::default(),
         })
     }
@@ -226,13 +226,6 @@ impl Netlink {
     }
 
     fn receive(&mut self, flags: libc::c_int) -> io::Result<usize> {
-        // Receiving into spare capacity leaves the unused pages of the buffer untouched.
-        self.buffer.clear();
-        loop {
-            match self.socket.recv(&mut self.buffer, flags) {
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                other => return other,
-            }
-        }
+        self.socket.recv(&mut self.buffer, flags)
     }
 }

@@ -41,7 +41,7 @@ struct NetworkSnapshot {
 }
 
 fn snapshot(settings: &VipSettings, vips: &[Vip]) -> Result<NetworkSnapshot, VipError> {
-    let mut route = Netlink::open(libc::NETLINK_ROUTE as isize, Duration::from_millis(500))
+    let mut route = Netlink::open(libc::NETLINK_ROUTE, Duration::from_millis(500))
         .map_err(VipError::kernel("open rtnetlink"))?;
     let links = links::list(&mut route).map_err(VipError::kernel("list interfaces"))?;
     let known = addresses::list(&mut route).map_err(VipError::kernel("list addresses"))?;
@@ -175,7 +175,7 @@ pub fn bridge_problem(
     vips: &[Vip],
     proxy_port: u16,
 ) -> Option<Interference> {
-    let mut route = Netlink::open(libc::NETLINK_ROUTE as isize, Duration::from_millis(500)).ok()?;
+    let mut route = Netlink::open(libc::NETLINK_ROUTE, Duration::from_millis(500)).ok()?;
     let problem = bridge::find_filtering(&mut route, &snapshot(settings, vips).ok()?.plan)?;
     let targets = vips
         .iter()

@@ -60,7 +60,7 @@ impl FrameIo for Wire<'_> {
 }
 
 fn rtnetlink() -> io::Result<Netlink> {
-    Netlink::open(libc::NETLINK_ROUTE as isize, Duration::from_millis(500))
+    Netlink::open(libc::NETLINK_ROUTE, Duration::from_millis(500))
 }
 
 /// `None` unless the VIP's interface is Ethernet.

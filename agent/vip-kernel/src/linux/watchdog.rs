@@ -144,7 +144,7 @@ pub fn run(mark: u8, input: impl AsFd) -> io::Result<()> {
         // SAFETY: the arguments are plain values, and `SIG_IGN` installs no handler.
         unsafe { libc::signal(signal, libc::SIG_IGN) };
     }
-    let mut netlink = Netlink::open(libc::NETLINK_ROUTE as isize, Duration::from_millis(500))?;
+    let mut netlink = Netlink::open(libc::NETLINK_ROUTE, Duration::from_millis(500))?;
     let mut heartbeats = Heartbeats::new(input);
     let (mut until, mut held) = (Duration::ZERO, BTreeSet::new());
     loop {

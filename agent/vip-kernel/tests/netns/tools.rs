@@ -202,12 +202,7 @@ pub struct Vipd {
 
 impl Vipd {
     pub fn start(net: &Net, node: &str, fence: &str, lease_ms: u64, vips: &[&str]) -> Vipd {
-        let exe = std::env::current_exe().expect("own path");
-        let program = exe
-            .parent()
-            .and_then(|p| p.parent())
-            .expect("target")
-            .join("examples/vipd");
+        let program = ha_test_support::cargo::profile_dir().join("examples/vipd");
         assert!(
             program.exists(),
             "{} is missing: cargo build -p ha-vip-kernel --examples",

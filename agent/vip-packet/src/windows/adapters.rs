@@ -68,7 +68,7 @@ unsafe fn adapter(entry: &IP_ADAPTER_ADDRESSES_LH) -> Adapter {
             mac: mac.filter(|_| is_ethernet),
             mtu: u16::try_from(mtu).unwrap_or(u16::MAX),
             carrier: entry.OperStatus == IfOperStatusUp,
-            forwards: ipv4.is_some_and(|row| row.ForwardingEnabled),
+            forwards: ipv4.is_some_and(|row| row.ForwardingEnabled != 0),
             announcements_off: announcements_off(ipv4.map(|row| row.DadTransmits)),
             addresses: addresses.collect(),
         }
@@ -180,9 +180,8 @@ impl Watcher {
         let (changed, mut handle) = (Box::new(changed), null_mut());
         let context = (&raw const *changed).cast();
         // SAFETY: `notify` expects this context.
-        match unsafe {
-            NotifyIpInterfaceChange(AF_INET, Some(notify), context, false, &raw mut handle)
-        } {
+        match unsafe { NotifyIpInterfaceChange(AF_INET, Some(notify), context, 0, &raw mut handle) }
+        {
             0 => Ok(Watcher {
                 handle,
                 _changed: changed,

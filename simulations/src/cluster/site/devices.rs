@@ -113,7 +113,7 @@ pub(super) async fn start(site: Site) {
     let visitors = residents + kept::terminals(&site);
     (residents..visitors).for_each(|terminal| begin(terminal, Habit::Holds));
     let mut rng = Rng::new(site.setup.seed);
-    for device in visitors.. {
+    for device in visitors..=usize::MAX {
         world_ms(rng.within(5000, 15_000)).await;
         begin(device, Habit::Visits);
     }

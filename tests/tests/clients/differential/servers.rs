@@ -51,7 +51,7 @@ impl Identity {
             super::must(machine, &words);
         }
         let read = |name| std::fs::read(path(name)).expect("openssl wrote the file");
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = ha_certificates::crypto_provider();
         let config = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .expect("a TLS version")

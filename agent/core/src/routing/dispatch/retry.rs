@@ -178,7 +178,7 @@ impl Dispatch {
                 };
             }
             let stays_bound = no_port || (by_udp && self.tie == Tie::Belongs);
-            self.set_aside = self.set_aside.or(Some(id).filter(|_| stays_bound));
+            self.set_aside = self.set_aside.or(stays_bound.then_some(id));
             self.failed.push(id);
             return self.choose(ctx);
         }

@@ -27,7 +27,7 @@ impl ServicePorts {
     /// There are none if the tables cannot be read.
     pub(crate) fn installed() -> ServicePorts {
         let read = || -> io::Result<_> {
-            let mut netfilter = Netlink::open(libc::NETLINK_NETFILTER as isize, TIMEOUT)?;
+            let mut netfilter = Netlink::open(libc::NETLINK_NETFILTER, TIMEOUT)?;
             let ports = ServicePorts(sets::local_tcp_ports(&mut netfilter)?);
             Ok(ports.without(&delivery::installed(&mut netfilter, PortKind::Direct)?))
         };

@@ -22,7 +22,7 @@ pub(crate) fn preflight(settings: &VipSettings) -> Option<ClientIpProblem> {
             ..unsupported(&error)
         });
     }
-    let mut route = Netlink::open(libc::NETLINK_ROUTE as isize, TIMEOUT).ok()?;
+    let mut route = Netlink::open(libc::NETLINK_ROUTE, TIMEOUT).ok()?;
     let have = addresses::list(&mut route).ok()?;
     let own = have.iter().find(|a| a.address == settings.node_address)?;
     rp_filter_problem(&mut route, settings, [own.index].into())

@@ -43,7 +43,7 @@ pub fn kernel(settings: &VipSettings, vips: &[IpAddr]) -> Result<(), VipError> {
     for (family, what) in vips.iter().map(family).collect::<BTreeSet<_>>() {
         let mut head = [0; 12];
         head[0] = family as u8;
-        Netlink::open(libc::NETLINK_ROUTE as isize, Duration::from_millis(500))
+        Netlink::open(libc::NETLINK_ROUTE, Duration::from_millis(500))
             .and_then(|mut route| route.dump(RTM_GETRULE, &head, |_| {}, |_| Some(())))
             .map_err(VipError::kernel(what))?;
     }

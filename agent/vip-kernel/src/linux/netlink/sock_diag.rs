@@ -122,7 +122,7 @@ impl<'a> TcpSocket<'a> {
 }
 
 pub(crate) fn open() -> io::Result<Netlink> {
-    Netlink::open(libc::NETLINK_SOCK_DIAG as isize, TIMEOUT)
+    Netlink::open(libc::NETLINK_SOCK_DIAG, TIMEOUT)
 }
 
 /// Applies `read` to the sockets in `states` for which all comparisons of one alternative hold. A

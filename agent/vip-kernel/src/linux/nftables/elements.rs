@@ -74,7 +74,7 @@ pub(crate) struct ElementSocket {
 
 impl ElementSocket {
     pub(crate) fn open(features: Features) -> io::Result<Self> {
-        let netlink = Netlink::open(libc::NETLINK_NETFILTER as isize, TIMEOUT)?;
+        let netlink = Netlink::open(libc::NETLINK_NETFILTER, TIMEOUT)?;
         Ok(Self { netlink, features })
     }
 

@@ -39,7 +39,7 @@ pub(in crate::linux::direct) struct Host {
 
 impl Host {
     pub(in crate::linux::direct) fn read() -> io::Result<Host> {
-        let mut route = Netlink::open(libc::NETLINK_ROUTE as isize, NETLINK_TIMEOUT)?;
+        let mut route = Netlink::open(libc::NETLINK_ROUTE, NETLINK_TIMEOUT)?;
         Ok(Host {
             links: links::list(&mut route)?,
             addresses: addresses::list(&mut route)?,
