@@ -1,5 +1,4 @@
-//! Limits how much is read from a mail server, because the SMTP library buffers lines of any
-//! length.
+//! Limits how much is read from a mail server, because the SMTP library limits only each reply.
 
 use lettre::transport::smtp::client::AsyncTokioStream;
 use std::fmt::Debug;

@@ -281,6 +281,7 @@ mod tests {
             while stream.write_all(&[b'2'; 4096]).await.is_ok() {}
         };
         let (result, ()) = tokio::join!(sending, flooding);
-        assert!(result.unwrap_err().text.contains("sent too much data"));
+        let error = result.unwrap_err().text;
+        assert!(error.contains("SMTP response too large"), "{error}");
     }
 }

@@ -23,16 +23,15 @@ impl<'a> HttpProxy<'a> {
         let invalid =
             |_: ureq::Error| DeliveryError::permanent("invalid proxy: use http://HOST:PORT");
         let proxy = Proxy::new(self.url).map_err(invalid)?;
-        let Some((user, password)) = self.login else {
-            return Ok(proxy);
-        };
-        Proxy::builder(proxy.protocol())
+        // Only in a tunnel does a refusal by the proxy differ from one by the receiver.
+        let mut builder = Proxy::builder(proxy.protocol())
             .host(proxy.host())
             .port(proxy.port())
-            .username(user)
-            .password(password)
-            .build()
-            .map_err(invalid)
+            .force_tunnel(true);
+        if let Some((user, password)) = self.login {
+            builder = builder.username(user).password(password);
+        }
+        builder.build().map_err(invalid)
     }
 }
 

@@ -28,7 +28,7 @@ pub struct Authority {
 
 impl Authority {
     pub fn generate(cluster: NodeId, now: Timestamp) -> Result<Authority, TrustError> {
-        let key = KeyPair::generate()?;
+        let key = generate_key()?;
         // The name must be unique, or one CA's signatures would be checked with another's key.
         let mark: [u8; 4] = random()?;
         let name = format!(
@@ -126,9 +126,15 @@ impl Authority {
     }
 }
 
+/// Every key is on the curve P-256, which the signatures of [`crate::jws`] require. The library's
+/// default differs between its versions.
+pub(crate) fn generate_key() -> Result<KeyPair, rcgen::Error> {
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
+}
+
 /// Generates a key and its certificate signing request (DER).
 pub fn request() -> Result<(KeyPair, Vec<u8>), TrustError> {
-    let key = KeyPair::generate()?;
+    let key = generate_key()?;
     let request = request_of(&key)?;
     Ok((key, request))
 }

@@ -1,7 +1,7 @@
 //! The web UI's CA and certificate. Browsers trust this CA, so it can certify only TLS servers with
 //! the cluster's names and subnets, and no node or user accepts it.
 
-use crate::authority::params;
+use crate::authority::{generate_key, params};
 use crate::identity::{dns_names, parse};
 use crate::seal::SealKey;
 use crate::{TrustError, digest, random, tls};
@@ -51,7 +51,7 @@ pub fn create_authority(
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
     params.name_constraints = Some(constraints(&networks, &names));
-    let key = KeyPair::generate()?;
+    let key = generate_key()?;
     let certificate = params.self_signed(&key)?.der().to_vec();
     Ok(WebAuthority {
         sealed_key: seal.encrypt(&key_label(&certificate), key.serialized_der())?,
@@ -107,7 +107,7 @@ pub fn issue(
     let signing = seal.decrypt(&key_label(&authority.certificate), &authority.sealed_key)?;
     let signing = KeyPair::try_from(signing.as_slice())?;
     let issuer = Issuer::from_ca_cert_der(&authority.certificate.as_slice().into(), signing)?;
-    let key = KeyPair::generate()?;
+    let key = generate_key()?;
     let certificate = params.signed_by(&key, &issuer)?.der().to_vec();
     Ok(WebCertificate {
         sealed_key: seal.encrypt(&key_label(&certificate), key.serialized_der())?,
