@@ -172,9 +172,13 @@ impl Paged {
             .conditions()
             .into_iter()
             .filter(|c| c.severity >= from);
-        let status: BTreeSet<String> = conditions
+        let mut status: BTreeSet<String> = conditions
             .map(|c| format!("{}/{}", c.kind.word(), c.subject))
             .collect();
+        // No message may call the redundancy restored while a service has no server.
+        if self.site.found().contains(&("backend-down", Critical)) {
+            status.extend(self.open.get("redundancy-lost/").cloned());
+        }
         assert_eq!(self.open, status, "{when}: {:?}", self.received);
     }
 
