@@ -16,6 +16,7 @@ use ha_core::state::Facts;
 use ha_core::state::events::typed::TypedEvent;
 use ha_core::state::overlay::Overlay;
 use std::collections::BTreeSet;
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
@@ -26,8 +27,10 @@ const EVERY: Duration = Duration::from_secs(1);
 const RECORD_WITHIN: Duration = Duration::from_secs(3);
 /// Holds the start of an announced loss of quorum, so that its end is sent after a restart too.
 const QUORUM_MARKER: &str = "quorum-lost";
-/// The same for the outages that this node announced itself.
+/// The same for the other alerts that this node announced itself.
 const OUTAGES_MARKER: &str = "open-outages";
+/// Each marker keeps this much space, so that a full disk still has room for it.
+const MARKER_SIZE: usize = 4096;
 
 /// The conditions that this node has observed.
 pub(crate) struct ConditionWatch {
@@ -182,10 +185,7 @@ impl ConditionWatch {
             (OUTAGES_MARKER, outages),
         ] {
             let path = self.data_dir.join(name);
-            let saved = tokio::task::spawn_blocking(move || match text.is_empty() {
-                false => std::fs::write(&path, text),
-                true => ha_os::fs::remove_if_exists(&path),
-            });
+            let saved = tokio::task::spawn_blocking(move || write_marker(&path, &text));
             // A hanging disk must not stop the observation.
             if let Ok(Ok(Err(error))) = tokio::time::timeout(EVERY / 2, saved).await {
                 tracing::warn!(%error, file = %self.data_dir.join(name).display(), "cannot update the record of open alerts");
@@ -230,6 +230,7 @@ pub(crate) async fn watch_conditions(
 ) {
     let cx = &watch.cx;
     watch.load_markers();
+    watch.save_markers().await;
     // Unset until this node has caught up, so that old changes are not logged again.
     let mut logged: Option<Arc<Facts>> = None;
     let mut caught_up = pin!(cx.consensus.caught_up());
@@ -255,7 +256,7 @@ pub(crate) async fn watch_conditions(
                     notes.push(note);
                     continue;
                 }
-                Change::Raise(alert) => (Severity::Critical, alert),
+                Change::Raise(alert) => (severity_of(&alert), alert),
                 Change::Resolve(alert) => (Severity::Notice, alert),
             };
             write_log(severity, &alert.display());
@@ -283,6 +284,27 @@ pub(crate) async fn watch_conditions(
                 write_log(severity, &line);
             }
         }
+    }
+}
+
+/// Overwrites the file in place and pads it with empty lines. Truncating it first would give its
+/// space to the program that fills the disk.
+fn write_marker(path: &Path, text: &str) -> std::io::Result<()> {
+    let padded = format!("{text:\n<MARKER_SIZE$}");
+    let mut options = std::fs::File::options();
+    let mut file = options
+        .write(true)
+        .create(true)
+        .truncate(false)
+        .open(path)?;
+    file.write_all(padded.as_bytes())?;
+    file.set_len(padded.len() as u64)
+}
+
+const fn severity_of(alert: &TypedEvent) -> Severity {
+    match alert {
+        TypedEvent::Condition(note) => note.severity,
+        _ => Severity::Critical,
     }
 }
 

@@ -10,8 +10,8 @@
 //! The leader sends the event log, and a replicated cursor records the progress of each lane of
 //! each channel. A node that loses leadership while sending finishes the attempt and reports the
 //! result to the new leader. If it becomes unreachable instead, the leader takes the claim over and
-//! sends the message again under the same identifier. A node without quorum cannot claim anything,
-//! so it sends its own alerts from a local queue.
+//! sends the message again under the same identifier. A node without quorum, or without the disks
+//! for a commit, cannot claim anything, so it sends its own alerts from a local queue.
 //!
 //! Email and chat get a [`Briefing`] in addition. If it has no news, the cursor advances without a
 //! message.
@@ -284,8 +284,10 @@ impl Notifier {
             let hold = queues.channel.hold(notify, m.now);
             // Until the checks have run, a message would call recovered servers a problem.
             let awaits_checks = queues.ledger.awaits_checks(m);
+            let view = LaneView::of(notify, Lane::Usual, m);
             if !awaits_checks || queues.outbox.has_beginning() {
-                let alert = queues.outbox.step(notify, hold, m.now);
+                let is_restricted = view.as_ref().and_then(LaneView::rule).is_some();
+                let alert = queues.outbox.step(notify, hold, is_restricted, m.now);
                 steps.extend(alert.map(NotifyAction::Send));
             }
             if hold == Hold::Nothing {
@@ -295,7 +297,6 @@ impl Notifier {
             // This comes first, so that no cursor passes an alert that is not stored.
             steps.extend(queues.ledger.step(notify, m));
             let [urgent, usual] = &mut queues.lanes;
-            let view = LaneView::of(notify, Lane::Usual, m);
             let urgent_hold = match &view {
                 Some(view) if usual.could_contradict_urgent(view) => Hold::Everything,
                 _ => hold,

@@ -46,7 +46,6 @@ excuses! {
     LATE_MERGE 1 "exception: the sticky sessions of a cut-off survivor arrive late",
     LOST_OWNER 1 "exception: the VIP owner fails before it has reported a failing service",
     UNLISTED_JOB 15 "exception: the last list of a failed node lacks a job, or is lost with a second node",
-    UNSTORED_ALERT 1 "exception: a cluster that cannot write sends no alert",
     UNSTORED_MOVE 1 "exception: a full disk or a lost quorum loses a sticky session",
 }
 

@@ -1,7 +1,6 @@
 //! Judges the administrator's mail: every lasting fault is in it, and the newest message agrees with
 //! the status.
 
-use super::excuses::{self, Excuse};
 use super::machines::Trouble;
 use super::mailer::{Mailer, can_send};
 use super::problems::machine_of;
@@ -126,10 +125,9 @@ pub(super) fn check_faults(site: &Site) {
         });
         match verdict {
             Some(true) => site.count("lasting faults in the mail", 1),
-            Some(false) => site.violate_unless(
-                excuse(site),
-                format!("mail: no message names node-{node}, which has failed for a minute"),
-            ),
+            Some(false) => site.violate(format!(
+                "mail: no message names node-{node}, which has failed for a minute"
+            )),
             None => {}
         }
     }
@@ -175,15 +173,10 @@ pub(super) fn on_status(mailer: &Mailer<'_>, status: Option<&[Condition]>) {
         m.mailbox.is_held = is_held;
     });
     if seconds * 1000 == MAILED_AFTER {
-        site.violate_unless(excuse(site), format!(
+        site.violate(format!(
             "mail: the status of node-{node} has been {shown:?} for a minute, but the newest message says {mailed:?}"
         ));
     }
-}
-
-fn excuse(site: &Site) -> Option<Excuse> {
-    let was_full = site.is_recent(site.with(|m| m.judge.disk_full_at));
-    was_full.then_some(excuses::UNSTORED_ALERT)
 }
 
 /// An advisory sends no alert. The model has no passive application, so `extra-active` never ends.

@@ -77,9 +77,8 @@ pub(super) fn check_alerts(site: &Site) {
             can_alert && *time > ALERTED_AFTER && time.is_multiple_of(1000)
         });
         if is_due && !has_alert(site) {
-            let excuse = excuse_for_new_owner(site, ALERTED_AFTER)
-                .or(excuse_for_lost_owner(site, node))
-                .or(excuse_for_full_disk(site));
+            let excuse =
+                excuse_for_new_owner(site, ALERTED_AFTER).or(excuse_for_lost_owner(site, node));
             site.violate_unless(
                 excuse,
                 format!(
@@ -110,17 +109,6 @@ fn excuse_for_lost_owner(site: &Site, node: usize) -> Option<Excuse> {
     let lost_for = now() - lost_at;
     let was_young = site.with(|m| m.truth.witnessed_for[node]) <= lost_for + ALERTED_AFTER;
     (has_failed && was_young && lost_for <= ALERTED_AFTER).then_some(excuses::LOST_OWNER)
-}
-
-/// Applies while a quorum runs but cannot write. A node without quorum alerts without the Raft log.
-fn excuse_for_full_disk(site: &Site) -> Option<Excuse> {
-    let started = Vec::from_iter(site.nodes().filter(|node| site.universe.is_started(*node)));
-    site.with(|m| {
-        let runs = |node: usize| started.contains(&node) && m.machines[node].is_heard();
-        let writes = |node: usize| runs(node) && !m.machines[node].has(Trouble::FullDisk);
-        let cannot_write = m.judge.has_majority(runs) && !m.judge.has_majority(writes);
-        cannot_write.then_some(excuses::UNSTORED_ALERT)
-    })
 }
 
 fn has_alert(site: &Site) -> bool {

@@ -2,6 +2,7 @@
 
 mod alerts;
 mod direct;
+mod full_disks;
 mod hang_alerts;
 mod owner_probe;
 mod packet_loss;
@@ -28,6 +29,7 @@ struct Site {
     owns: bool,
     has_quorum: bool,
     follows: bool,
+    can_commit: bool,
     confirmation: Confirmation,
     survivor: Option<NodeId>,
     probe: VipVerdict,
@@ -69,6 +71,7 @@ impl Site {
             owns: true,
             has_quorum: true,
             follows: false,
+            can_commit: true,
             confirmation: Confirmation::Confirmed,
             survivor: None,
             probe: VipVerdict::Reachable,
@@ -176,11 +179,15 @@ impl Site {
             );
             let (viewpoint, conditions) = match self.has_quorum {
                 true if self.follows => (Viewpoint::Follower, Vec::new()),
+                true if !self.can_commit => (Viewpoint::LeaderWithoutLog, observe(self)),
                 true => (Viewpoint::Leader, observe(self)),
                 false if self.survivor == Some(node(1)) => (Viewpoint::Survivor, observe(self)),
                 false => (Viewpoint::Stale, observe(self)),
             };
             for change in self.tracker.step(time, &facts, viewpoint, conditions) {
+                if !self.can_commit && matches!(change, Change::Record(_)) {
+                    continue;
+                }
                 let (Change::Record(what) | Change::Raise(what) | Change::Resolve(what)) = &change;
                 let TypedEvent::Condition(note) = what else {
                     panic!("{what:?}");

@@ -4,6 +4,7 @@
 //! predecessor began and announces nothing twice.
 
 mod boot;
+mod local_alerts;
 mod survivors;
 
 use super::{Condition, ConditionKind, VipOwner};
@@ -20,7 +21,7 @@ use crate::state::events::typed::TypedEvent;
 use crate::state::overlay::Overlay;
 use crate::state::restarts::Restart;
 use crate::state::{Facts, placement, server_status};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// A condition is over once it has been absent for this long.
@@ -60,6 +61,8 @@ pub enum Change {
 pub enum Viewpoint {
     /// It leads with a quorum, and observes all conditions.
     Leader,
+    /// The same, but full or failed disks may keep its notes and its messages out of the log.
+    LeaderWithoutLog,
     /// Its event log is current.
     Follower,
     /// It serves without a lease, possibly beside a leader, and observes the servers and backends.
@@ -72,9 +75,12 @@ impl Viewpoint {
     pub fn of(c: &Controller, now: Instant) -> Viewpoint {
         let raft = c.raft();
         // A new leader may not have applied its predecessor's notes yet.
-        let is_caught_up =
-            !c.has_lost_quorum(now) && raft.leader.is_some() && raft.applied_term == raft.term;
-        if is_caught_up && raft.role == RaftRole::Leader {
+        let has_quorum = !c.has_lost_quorum(now);
+        let is_caught_up = has_quorum && raft.leader.is_some() && raft.applied_term == raft.term;
+        let leads = has_quorum && raft.role == RaftRole::Leader;
+        if leads && c.cannot_commit() {
+            Viewpoint::LeaderWithoutLog
+        } else if leads && is_caught_up {
             Viewpoint::Leader
         } else if c.serving_without_quorum().is_some() {
             Viewpoint::Survivor
@@ -83,6 +89,10 @@ impl Viewpoint {
         } else {
             Viewpoint::Stale
         }
+    }
+
+    const fn leads(self) -> bool {
+        matches!(self, Self::Leader | Self::LeaderWithoutLog)
     }
 }
 
@@ -109,8 +119,10 @@ pub struct Tracker {
     seen: BTreeMap<Key, Seen>,
     /// The present viewpoint, and when it began.
     viewpoint: (Viewpoint, Instant),
-    /// The outages that this node announced itself, and has not yet ended.
-    raised: BTreeSet<Key>,
+    /// The conditions that this node announced itself and has not yet ended, with their severities.
+    raised: BTreeMap<Key, Severity>,
+    /// This leader without a log has taken over the ends that it cannot record.
+    has_adopted_ends: bool,
     /// When the loss of quorum that this node announced began.
     quorum_lost_at: Option<Timestamp>,
     /// The severity at which this run of the agent has announced that loss. A duplicate is better
@@ -136,7 +148,8 @@ impl Tracker {
             next_survey: now,
             seen: BTreeMap::new(),
             viewpoint: (Viewpoint::Stale, now),
-            raised: BTreeSet::new(),
+            raised: BTreeMap::new(),
+            has_adopted_ends: false,
             quorum_lost_at: None,
             announced: None,
             open: Default::default(),
@@ -214,11 +227,13 @@ impl Tracker {
             .retain(|_, s| now.saturating_since(s.last) < CLEAR_AFTER);
         if self.viewpoint.0 != viewpoint {
             self.viewpoint = (viewpoint, now);
+            self.has_adopted_ends = false;
         }
         let mut changes = Vec::from_iter(self.quorum_change(now, facts));
-        changes.extend(self.raise_outages(now));
-        changes.extend(self.resolve_outages(now, facts));
-        if let (Viewpoint::Leader, since) = self.viewpoint {
+        changes.extend(self.raise_alerts(now, facts));
+        changes.extend(self.resolve_alerts(now, facts));
+        // A leader without a log keeps trying, because a disk that is nearly full still takes notes.
+        if viewpoint.leads() {
             if self.open.0 != facts.events.last_seq() {
                 self.open = (facts.events.last_seq(), open_conditions(facts));
                 let key = (ConditionKind::RedundancyLost, String::new());
@@ -226,7 +241,7 @@ impl Tracker {
                     && self.open.1.contains_key(&key)
                     && unreported_conditions(facts).contains_key(&key);
             }
-            let ends = self.ends(now, now.saturating_since(since), facts);
+            let ends = self.ends(now, now.saturating_since(self.viewpoint.1), facts);
             let ends = ends.chain(self.eased(now, facts));
             let notes = self.beginnings(now, facts).chain(ends).take(CHANGES_MAX);
             changes.extend(notes.map(Change::Record));
@@ -258,12 +273,10 @@ impl Tracker {
             ExtraActive => SWITCHOVER,
             // The probe has failed several times by then. A new owner inherits those failures, so
             // it first lets the standbys probe again.
-            VipUnreachable => match self.viewpoint {
-                (Viewpoint::Leader, since) if now.saturating_since(since) < CONFIRMED => {
-                    return false;
-                }
-                _ => Duration::ZERO,
-            },
+            VipUnreachable if self.viewpoint.0.leads() && now < self.viewpoint.1 + CONFIRMED => {
+                return false;
+            }
+            VipUnreachable => Duration::ZERO,
             MaintenanceLock | Connectivity | Consistency | Uneven | Advisory => return false,
         };
         seen.last == now && now.saturating_since(seen.since) >= hold
@@ -324,10 +337,7 @@ impl Tracker {
                 && (self.open.1.get(*key) < Some(&severity) || is_repeated)
                 && match key.0 {
                     ConditionKind::QuorumLost | ConditionKind::LeftOut => false,
-                    ConditionKind::VipDown if facts.survivors_possible() => {
-                        seen.condition.owner == VipOwner::Failing
-                            || now >= seen.since + self.vip_down_delay(facts)
-                    }
+                    ConditionKind::VipDown => !self.awaits_survivor(seen, now, facts),
                     ConditionKind::ServerDown => severity > Severity::Notice && is_down(&key.1),
                     _ => true,
                 }
@@ -358,15 +368,10 @@ impl Tracker {
         })
     }
 
-    fn ends(
-        &self,
-        now: Instant,
-        led_for: Duration,
-        facts: &Facts,
-    ) -> impl Iterator<Item = TypedEvent> {
+    /// A condition is not over merely because this node cannot observe it.
+    fn is_observable(&self, (kind, subject): &Key, now: Instant, facts: &Facts) -> bool {
         let is_seen = |kind, subject: &str| self.seen.contains_key(&(kind, subject.to_owned()));
-        // A condition is not over merely because this node cannot observe it.
-        let is_observable = move |(kind, subject): &Key| match kind {
+        match kind {
             ConditionKind::VipUnreachable => {
                 let mut kinds = self.seen.keys().map(|(kind, _)| *kind);
                 !kinds.any(|seen| seen == *kind || seen == ConditionKind::VipDown)
@@ -400,9 +405,19 @@ impl Tracker {
                         .is_none_or(|id| any_problem(facts, id).is_none())
             }
             _ => true,
-        };
+        }
+    }
+
+    fn ends(
+        &self,
+        now: Instant,
+        led_for: Duration,
+        facts: &Facts,
+    ) -> impl Iterator<Item = TypedEvent> {
         let over = self.open.1.iter().filter(move |(key, _)| {
-            led_for >= self.settles_in() && !self.seen.contains_key(*key) && is_observable(key)
+            led_for >= self.settles_in()
+                && !self.seen.contains_key(*key)
+                && self.is_observable(key, now, facts)
         });
         over.flat_map(move |(key, severity)| {
             let own_end = end(key, *severity, &end_text(facts, key));

@@ -248,6 +248,11 @@ impl Controller {
         context_of!(self).lacks_write_quorum()
     }
 
+    /// On the leader, whether its own disk or those of the other voters may prevent a commit.
+    pub fn cannot_commit(&self) -> bool {
+        self.inputs.own.cannot_write || self.lacks_write_quorum()
+    }
+
     /// The connections to the local ports.
     pub fn local_connections(&self) -> Option<u32> {
         context_of!(self).local_connections()

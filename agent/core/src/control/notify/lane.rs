@@ -152,7 +152,7 @@ impl<'a> LaneView<'a> {
     }
 
     /// The rule that is in force, whether or not any event waits.
-    fn rule(&self) -> Option<Restriction> {
+    pub(super) fn rule(&self) -> Option<Restriction> {
         let (cursor, m) = (self.cursor, self.m);
         if self.key.1 == Lane::Urgent || self.notify.is_line_stream() {
             return None;

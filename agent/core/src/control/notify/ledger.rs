@@ -183,7 +183,7 @@ pub(super) fn stored_alerts<'a>(notify: &NotifyChannel, m: &NotifyContext<'a>) -
     cursor(notify, Lane::Usual, m).map_or(&[], |cursor| &cursor.alerts)
 }
 
-/// A node's own alerts are all critical events, even while a survivor serves the clients.
+/// The alert about a lost quorum is a critical event, even while a survivor serves the clients.
 fn true_severity(event: &Outgoing, problems: Option<&[Problem]>) -> Severity {
     let id = event
         .begins()

@@ -1,9 +1,10 @@
-//! The alerts that a node sends by itself, because it has no quorum to record them.
+//! The alerts that a node sends by itself, because it has no quorum or no disk to record them.
 
 use super::channel::{Backoff, Hold, Verdict};
 use super::{DeliveryAttempt, Outgoing, Route};
 use crate::base::time::{Instant, Timestamp};
 use crate::model::NotifyChannel;
+use crate::state::events::rating::Rated;
 use crate::state::notify::Lane;
 use std::collections::VecDeque;
 
@@ -32,10 +33,12 @@ impl Outbox {
         self.waiting.push_back(alert);
     }
 
+    /// While the channel `is_restricted` by its hours or its rate limit, only urgent alerts are due.
     pub(super) fn step(
         &mut self,
         notify: &NotifyChannel,
         hold: Hold,
+        is_restricted: bool,
         now: Instant,
     ) -> Option<DeliveryAttempt> {
         let waits = match hold {
@@ -46,7 +49,9 @@ impl Outbox {
         if waits || self.is_busy() {
             return None;
         }
-        let alert = self.waiting.pop_front()?;
+        let is_due = |alert: &Outgoing| !is_restricted || Rated::alone(&alert.event).is_urgent;
+        let next = self.waiting.iter().position(is_due)?;
+        let alert = self.waiting.remove(next)?;
         self.sending = Some(alert.clone());
         let key = (notify.name.clone(), Lane::Urgent);
         Some(DeliveryAttempt {

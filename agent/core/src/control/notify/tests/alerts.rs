@@ -267,6 +267,30 @@ fn a_node_without_quorum_sends_from_its_own_queue() {
 }
 
 #[test]
+fn a_warning_from_the_own_queue_waits_for_the_hours_and_an_outage_overtakes_it() {
+    let mut world = World::new(vec![NotifyChannel {
+        hours: Some(TimeWindow {
+            from: 7 * 60,
+            to: 18 * 60,
+            zone: "two hours ahead".into(),
+        }),
+        ..by_default()
+    }]);
+    (world.leader, world.now) = (1, DAY + HOUR);
+    let warning = condition(ConditionKind::DiskFault, Severity::Warning, false);
+    let outage = condition(ConditionKind::BackendDown, Severity::Critical, false);
+    for alert in [warning, outage] {
+        world.with(0, |t, m| t.send_directly(alert, m));
+    }
+    let sent = world.turn(0);
+    assert_eq!(kinds(&sent[0]), ["backend-down"]);
+    world.end(0, &sent[0], Ok(()));
+    assert_eq!(world.turn(0), []);
+    world.now = DAY + 5 * HOUR;
+    assert_eq!(kinds(&world.turn(0)[0]), ["disk-fault"]);
+}
+
+#[test]
 fn a_survivors_alerts_do_not_displace_each_other() {
     let mut world = World::new(vec![by_default()]);
     world.leader = 1;

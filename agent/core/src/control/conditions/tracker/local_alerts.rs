@@ -1,0 +1,170 @@
+//! The alerts that bypass the event log. A survivor and a leader on full disks cannot write it, and
+//! a cut-off leader would deliver its events only after it has reconnected.
+
+use super::survivors::CUT_OFF_PAGES_AFTER;
+use super::{Change, Key, RESTART, Seen, Tracker, Viewpoint, beginning, eased_text, end, end_text};
+use crate::base::time::{Instant, outlasting};
+use crate::control::availability::CRITICAL_AFTER;
+use crate::control::conditions::{Condition, ConditionKind};
+use crate::model::Severity;
+use crate::state::Facts;
+use crate::state::events::rating::open_conditions;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// Time for a new owner to find and record an outage that persists.
+const OUTAGE_KNOWN_WITHIN: Duration = outlasting(15, &[CRITICAL_AFTER, super::CONFIRMED]);
+/// Precedes the alerts in [`Tracker::raised`] that are not critical.
+const WARNING: &str = "warning ";
+
+impl Tracker {
+    /// The alerts that this node announced itself and has not yet ended, one on each line.
+    pub fn raised(&self) -> String {
+        let lines = self.raised.iter().map(|((kind, subject), severity)| {
+            let prefix = match severity {
+                Severity::Critical => "",
+                _ => WARNING,
+            };
+            format!("{prefix}{}/{subject}", kind.word())
+        });
+        Vec::from_iter(lines).join("\n")
+    }
+
+    /// Restores [`Tracker::raised`] after a restart.
+    pub fn resume_raised(&mut self, text: &str) {
+        self.raised.extend(text.lines().filter_map(parse_alert));
+    }
+
+    pub(super) fn raise_alerts(&mut self, now: Instant, facts: &Facts) -> Vec<Change> {
+        self.adopt_ends(now, facts);
+        let mut changes = Vec::new();
+        for (key, seen) in &self.seen {
+            let Some(severity) = self.local_severity(seen, now, facts) else {
+                continue;
+            };
+            if self.has_lasted(seen, now) && self.raised.get(key) < Some(&severity) {
+                self.raised.insert(key.clone(), severity);
+                let alert = Condition {
+                    severity,
+                    ..seen.condition.clone()
+                };
+                changes.push(Change::Raise(beginning(&alert)));
+            }
+        }
+        changes
+    }
+
+    /// Whether the disks have failed for longer than a handover or a restart takes to mend that.
+    fn has_lost_log(&self, now: Instant) -> bool {
+        let (viewpoint, since) = self.viewpoint;
+        viewpoint == Viewpoint::LeaderWithoutLog && now >= since + RESTART
+    }
+
+    /// The severity at which this node must announce a condition itself, if it must.
+    fn local_severity(&self, seen: &Seen, now: Instant, facts: &Facts) -> Option<Severity> {
+        use ConditionKind::*;
+        let (kind, severity) = (seen.condition.kind, seen.condition.severity);
+        let is_due = match (kind, severity) {
+            (VipDown, Severity::Warning) if now >= seen.since + CUT_OFF_PAGES_AFTER => {
+                return Some(Severity::Critical);
+            }
+            (BackendDown | PortDown | JobsWaiting | ServerHung | VipDown, Severity::Critical)
+                if self.viewpoint.0 == Viewpoint::Survivor =>
+            {
+                true
+            }
+            _ if !self.has_lost_log(now) => false,
+            // The log may have the beginning already, but a message needs a write too.
+            (VipDown, _) => !self.awaits_survivor(seen, now, facts),
+            // As with a log, a server needs the verdict of its checks.
+            (ServerDown, _) => seen.condition.began.is_none(),
+            _ => is_local_kind(kind),
+        };
+        (is_due && severity >= Severity::Warning).then_some(severity)
+    }
+
+    /// Takes over the logged alerts whose conditions have ended since the last write.
+    fn adopt_ends(&mut self, now: Instant, facts: &Facts) {
+        if !self.has_lost_log(now) || self.has_adopted_ends {
+            return;
+        }
+        self.has_adopted_ends = true;
+        for (key, severity) in open_conditions(facts) {
+            let present = self.seen.get(&key).map(|seen| seen.condition.severity);
+            if severity >= Severity::Warning && present < Some(severity) && is_local_kind(key.0) {
+                self.raised.entry(key).or_insert(severity);
+            }
+        }
+    }
+
+    /// Ends this node's alerts. They have the same keys as a leader's, so a fault that outlasts the
+    /// return of the log remains one incident. This node ends it even if the leader does too,
+    /// because its own beginning may have been delivered later.
+    pub(super) fn resolve_alerts(&mut self, now: Instant, facts: &Facts) -> Vec<Change> {
+        let mut changes = Vec::new();
+        if self.raised.is_empty() || now < self.started + OUTAGE_KNOWN_WITHIN {
+            return changes;
+        }
+        let recorded = open_conditions(facts);
+        let mut raised = std::mem::take(&mut self.raised);
+        raised.retain(|key, severity| {
+            let persists = self.persists((key, *severity), &recorded, now, facts);
+            if !persists {
+                let seen = self.seen.get(key).map(|seen| &seen.condition);
+                let text = seen.map_or_else(|| end_text(facts, key), eased_text);
+                changes.push(Change::Resolve(end(key, *severity, &text)));
+            }
+            persists
+        });
+        self.raised = raised;
+        changes
+    }
+
+    fn persists(
+        &self,
+        (key, announced): (&Key, Severity),
+        recorded: &BTreeMap<Key, Severity>,
+        now: Instant,
+        facts: &Facts,
+    ) -> bool {
+        let (viewpoint, since) = self.viewpoint;
+        let present = self.seen.get(key).map(|seen| seen.condition.severity);
+        let knows_backends = viewpoint != Viewpoint::Stale && now >= since + OUTAGE_KNOWN_WITHIN;
+        let is_log_current =
+            !matches!(viewpoint, Viewpoint::Survivor | Viewpoint::LeaderWithoutLog);
+        match key.0 {
+            ConditionKind::VipDown if !is_log_current => present.is_some(),
+            ConditionKind::VipDown => {
+                let is_observed = viewpoint == Viewpoint::Leader || knows_backends;
+                !is_observed || present.is_some() || recorded.get(key) >= Some(&announced)
+            }
+            ConditionKind::BackendDown if self.awaits_port_down(now, facts, &key.1) => true,
+            _ if viewpoint.leads() && !self.is_observable(key, now, facts) => true,
+            _ => {
+                !knows_backends
+                    || present >= Some(announced)
+                    || (is_log_current && recorded.contains_key(key))
+            }
+        }
+    }
+}
+
+/// A loss of quorum has its own alert, and a node that is left out has only reminders. A local alert
+/// about a channel would go to that channel too.
+const fn is_local_kind(kind: ConditionKind) -> bool {
+    !matches!(
+        kind,
+        ConditionKind::QuorumLost | ConditionKind::LeftOut | ConditionKind::ChannelFailed
+    )
+}
+
+fn parse_alert(line: &str) -> Option<(Key, Severity)> {
+    let (key, severity) = match line.strip_prefix(WARNING) {
+        Some(key) => (key, Severity::Warning),
+        None => (line, Severity::Critical),
+    };
+    let (word, subject) = key.split_once('/')?;
+    let mut kinds = ConditionKind::TRACKED.into_iter();
+    let kind = kinds.find(|kind| kind.word() == word)?;
+    Some(((kind, subject.to_owned()), severity))
+}
