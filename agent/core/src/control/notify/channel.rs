@@ -2,9 +2,9 @@
 //! message, or giving up.
 
 use super::health::{Finding, HealthKeeper, stored_health};
-use super::{DeliveryAttempt, Failure, FailureKind, NotifyContext, Receipt, Route};
+use super::{DeliveryAttempt, Failure, FailureKind, NotifyContext, Outgoing, Receipt, Route};
 use crate::base::time::{Instant, Timestamp, format_duration};
-use crate::model::{Destination, NotifyChannel};
+use crate::model::{Destination, NotifyChannel, Severity};
 use crate::state::events::condition::ConditionKind;
 use crate::state::events::rating::open_conditions;
 use crate::state::notify::{AuditHead, Lane};
@@ -14,7 +14,7 @@ use std::time::Duration;
 /// Upper bounds on the retry backoff.
 const BACKOFF_MAX: Duration = Duration::from_secs(300);
 const URGENT_BACKOFF_MAX: Duration = Duration::from_secs(30);
-/// A message that has failed for this long is dropped.
+/// A message that has failed for this long is dropped, once the faults that it reports have ended.
 pub(super) const GIVE_UP_AFTER: Duration = Duration::from_secs(4 * 3600);
 /// The pause after a refused login. Directories lock an account after a few failures in half an
 /// hour.
@@ -254,7 +254,10 @@ impl ChannelState {
             _ => {}
         }
         let first = before.as_ref().map_or(m.now, |b| b.first);
-        if may_drop && m.now.saturating_since(first) >= GIVE_UP_AFTER {
+        if may_drop
+            && m.now.saturating_since(first) >= GIVE_UP_AFTER
+            && !reports_open_fault(attempt, m)
+        {
             let why = format!(
                 "delivery failed for {}: {why}",
                 format_duration(GIVE_UP_AFTER)
@@ -293,4 +296,16 @@ impl ChannelState {
         self.problem = Some(text.clone());
         Verdict::Dropped(text)
     }
+}
+
+fn reports_open_fault(attempt: &DeliveryAttempt, m: &NotifyContext<'_>) -> bool {
+    let open = open_conditions(m.facts);
+    let faults = attempt
+        .events
+        .iter()
+        .filter(|e| e.severity >= Severity::Warning);
+    // The end of a node's own alert replaces its beginning in the queue.
+    faults
+        .filter_map(Outgoing::begins)
+        .any(|key| attempt.route == Route::Local || open.contains_key(&key))
 }

@@ -396,6 +396,23 @@ fn an_undeliverable_message_is_dropped_with_a_record() {
 }
 
 #[test]
+fn an_undelivered_alert_is_kept_while_its_fault_lasts() {
+    let mut world = World::new(vec![by_default()]);
+    let outage = |has_ended| condition(ConditionKind::BackendDown, Severity::Critical, has_ended);
+    let temporary = FailureKind::Temporary { retry_after: None };
+    world.apply(Command::Record(outage(false)));
+    for _ in 0..3 {
+        let attempt = world.turn(0).remove(0);
+        assert_eq!(kinds(&attempt), ["backend-down"]);
+        assert_eq!(world.fail(&attempt, temporary), None);
+        world.now += GIVE_UP_AFTER.as_secs();
+    }
+    world.apply(Command::Record(outage(true)));
+    let attempt = world.turn(0).remove(0);
+    assert!(world.fail(&attempt, temporary).is_some());
+}
+
+#[test]
 fn retry_after_holds_the_retries_of_both_lanes() {
     let mut world = World::new(vec![mail("a")]);
     let attempt = world.first_attempts().remove(0);
