@@ -43,6 +43,7 @@ pub(crate) fn events(
     let tasks = cx.env.tasks.clone();
     let task = async move {
         let (mut seq, mut first) = (0, true);
+        let wanted = r.grep.to_lowercase();
         let (mut polls, mut warned) = (0_u32, false);
         loop {
             // End the stream if the user has lost access.
@@ -70,7 +71,7 @@ pub(crate) fn events(
             let later = log.after(seq).filter(|e| e.at.0 >= r.since_ms);
             let described = later.map(|e| (e, describe_event(&facts, &e.what, Wording::Display)));
             let matching = described.filter(|(e, line)| {
-                line.contains(&r.grep) || matches_elsewhere(&facts, e, &r.grep)
+                has_words(line, &wanted) || matches_elsewhere(&facts, &names, e, &wanted)
             });
             let mut found: Vec<_> = matching.map(|(e, line)| (e.clone(), line)).collect();
             if first && r.limit > 0 && found.len() > r.limit as usize {
@@ -115,18 +116,23 @@ pub(crate) fn events(
     Box::pin(ReceiverStream::new(receive))
 }
 
-/// Searches an event's kind, label, actor, headline and audit wording.
-fn matches_elsewhere(facts: &Facts, event: &EventRecord, text: &str) -> bool {
-    event.what.kind().contains(text)
-        || label(event.what.kind()) == text
-        || event.by.contains(text)
-        || headline(facts, &event.what).is_some_and(|line| matches_headline(&line, text))
-        || describe(facts, &event.what, Wording::Audit, diff::changes).contains(text)
+/// Searches an event's kind, label, actor, display names and audit wording.
+fn matches_elsewhere(facts: &Facts, names: &Names, event: &EventRecord, wanted: &str) -> bool {
+    let what = &event.what;
+    let shown = headline(facts, what).or_else(|| display_text(names, what));
+    has_words(what.kind(), wanted)
+        || has_words(&label(what.kind()), wanted)
+        || has_words(&event.by, wanted)
+        || shown.is_some_and(|line| has_words(&line, wanted))
+        || has_words(
+            &describe(facts, what, Wording::Audit, diff::changes),
+            wanted,
+        )
 }
 
-/// A headline has display names, which match in any letter case.
-fn matches_headline(line: &str, text: &str) -> bool {
-    line.to_lowercase().contains(&text.to_lowercase())
+/// `wanted` is in lower case.
+fn has_words(text: &str, wanted: &str) -> bool {
+    text.to_lowercase().contains(wanted)
 }
 
 /// The backends that have a display name, and their servers.
@@ -146,7 +152,7 @@ fn names(config: &ClusterConfig) -> Names {
 }
 
 /// The event in the words of the first page, if its text has others. The names are those of the
-/// current configuration. Scripts rely on what a search finds, so it leaves this text out.
+/// current configuration.
 fn display_text(names: &Names, what: &EventKind) -> Option<String> {
     match what {
         EventKind::ServerWentUp { .. } | EventKind::ServerWentDown { .. } => None,

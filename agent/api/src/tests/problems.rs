@@ -258,7 +258,7 @@ async fn servers_on_a_node_that_has_not_joined_are_one_problem() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_a_health_transition_has_a_headline_for_the_search() {
+async fn a_search_of_the_events_finds_the_shown_words_in_any_case() {
     let cluster = TestCluster::start(3, &format!("{SITE}display_name = \"Phoenix\"")).await;
     let drain = pb::SetStateRequest {
         target: "app/b".into(),
@@ -270,7 +270,9 @@ async fn only_a_health_transition_has_a_headline_for_the_search() {
     for (grep, finds_drain) in [
         ("app/b", true),
         ("is set to drain", true),
-        ("Phoenix on node-2", false),
+        ("IS SET TO Drain", true),
+        ("phoenix on NODE-2", true),
+        ("Phoenix on node-3", false),
     ] {
         let search = pb::EventsRequest {
             grep: grep.into(),
