@@ -15,13 +15,17 @@ pub struct LastUse {
 }
 
 /// Returns, for each backend, the last of one client's connections that began at or before
-/// `at_ms`. Direct connections are left out, because their start is unknown.
+/// `at_ms`. Direct connections are left out, because their start is unknown. The result is empty
+/// while a node is silent, because that node may have forwarded a later connection.
 pub fn last_uses(
     past: &JournalReply,
     open: &SessionsReply,
     at_ms: u64,
     now_ms: u64,
 ) -> Vec<LastUse> {
+    if !past.silent.is_empty() {
+        return Vec::new();
+    }
     let ended = past.sessions.iter().map(|s| LastUse {
         server: s.server.clone(),
         began_ms: s.began_ms,

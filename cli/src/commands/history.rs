@@ -130,6 +130,11 @@ fn print_last_uses(
             .out
             .json(&json!({ "client": client, "last_used": uses, "history": past }));
     }
+    if !past.silent.is_empty() {
+        ctx.say(&format!(
+            "the last server of {client} is unknown, because an unreachable node may have forwarded its last connection"
+        ))?;
+    }
     for LastUse {
         server, began_ms, ..
     } in uses

@@ -109,7 +109,8 @@ fn results(status: &StatusReply, entered: &str, search: &Search, now_ms: u64) ->
             (Some(at_ms), Some(Ok(past))) => section #last-used {
                 h2 { (client) " at " (time(at_ms)) }
                 @let uses = last_uses(past, &search.open, at_ms, now_ms);
-                @if !past.next.is_empty() { p.quiet { "This answer covers only the sessions listed below." } }
+                @if !past.silent.is_empty() { p { "The server is " strong { "unknown" } ", because an unreachable node may have forwarded the client's last connection." } }
+                @else if !past.next.is_empty() { p.quiet { "This answer covers only the sessions listed below." } }
                 @else if uses.is_empty() { p { "The history has no connection to a server up to that time. It does not record direct connections." } }
                 @for last in uses {
                     p { "The client had last connected to " strong { (server_link(status, &last.server)) } " at " (time(last.began_ms)) "." }
@@ -278,6 +279,28 @@ mod tests {
         ] {
             assert!(page.contains(part), "{part}: {page}");
         }
+    }
+
+    #[test]
+    fn a_search_in_the_past_names_no_server_while_a_node_is_silent() {
+        let mut past = JournalReply::default();
+        past.sessions.push(JournalSession {
+            server: "ts/primary-2".to_owned(),
+            ..JournalSession::default()
+        });
+        let page = |past: &JournalReply| {
+            let search = Search {
+                at_ms: Some(5),
+                past: Some(Ok(past.clone())),
+                ..Search::default()
+            };
+            results(&StatusReply::default(), "", &search, 9).into_string()
+        };
+        assert!(page(&past).contains("had last connected"));
+        past.silent.push(JournalSilence::default());
+        let page = page(&past);
+        assert!(page.contains("<strong>unknown</strong>"), "{page}");
+        assert!(!page.contains("had last connected"), "{page}");
     }
 
     #[test]
