@@ -146,9 +146,9 @@ fn check_jobs(site: &Site, node: usize, began_at: u64) {
         let is_job = route.habit.is_job() || cuts::is_answered_light_job(site, route);
         let is_new = route.opened_at > began_at + MARGIN;
         if route.node == node && is_job && (is_new || !has_waited) {
-            let device = route.device;
+            let (device, opened_at) = (route.device, route.opened_at);
             site.violate(format!(
-                "job: node-{node} shuts down under a job of device {device}"
+                "job: node-{node} shuts down under a job of device {device}, which began at {opened_at} ms"
             ));
         }
     }
