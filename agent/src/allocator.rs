@@ -1,15 +1,15 @@
 //! The global allocator: mimalloc for small blocks, and a kernel mapping for each large one.
 //!
-//! mimalloc keeps large blocks in pages of 4 MiB, one for each thread and size class, and frees a
-//! page only when it is empty. Large Raft entries made those pages grow to several times the memory
-//! in use. A mapping is also zeroed on demand, so sled's nearly empty page tables are not resident.
+//! mimalloc keeps freed memory for reuse, but the kernel takes a mapping back at once. That matters
+//! after a burst of large Raft entries. A mapping is also zeroed on demand, so sled's nearly empty
+//! page tables are not resident.
 
 use libc::{MAP_ANONYMOUS, MAP_FAILED, MAP_PRIVATE, MREMAP_MAYMOVE, PROT_READ, PROT_WRITE};
 use mimalloc::MiMalloc;
 use std::alloc::{GlobalAlloc, Layout};
 use std::ptr::null_mut;
 
-/// The largest size class below those pages. It also fits a proxy worker's buffer.
+/// The largest of mimalloc's medium size classes. It also fits a proxy worker's buffer.
 const SMALL_MAX: usize = 80 << 10;
 /// Every mapping has at least this alignment.
 const PAGE_MIN: usize = 4096;

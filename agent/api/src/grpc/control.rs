@@ -548,13 +548,16 @@ impl ControlService {
                     true => journal.journal_of_node(request).await.map_err(Status::from),
                     false => self.query_member(member.id, "JournalOfNode", request).await,
                 };
-                (member.name.clone(), page)
+                (member, page)
             }
         });
         let (mut pages, mut silent) = (Vec::new(), Vec::new());
-        for (node, part) in join_all(parts).await {
+        for (member, part) in join_all(parts).await {
+            let node = member.name.clone();
             match part {
                 Ok(page) => pages.push((node, page)),
+                // A witness forwards no connections.
+                Err(_) if !facts.is_server(member.id) => {}
                 Err(why) => silent.push(pb::JournalSilence {
                     node,
                     why: why.message().to_owned(),

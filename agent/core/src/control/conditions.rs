@@ -69,6 +69,8 @@ pub struct Condition {
     /// The first failure, if the condition is reported only after it has lasted.
     pub began: Option<Timestamp>,
     owner: VipOwner,
+    /// A `server-down` rests on the verdict of the server's own checks.
+    is_verdict: bool,
 }
 
 /// What a `vip-down` knows of the node that answers for the VIP.
@@ -91,6 +93,7 @@ impl Condition {
             text,
             began: None,
             owner: VipOwner::Unknown,
+            is_verdict: false,
         }
     }
 
@@ -526,12 +529,10 @@ impl Situation<'_> {
                 .node_id()
                 .is_some_and(|node| self.in_maintenance(node));
             let severity = warning_unless(warms || is_planned || is_passive);
-            Some(Condition::new(
-                ConditionKind::ServerDown,
-                &name,
-                severity,
-                text,
-            ))
+            Some(Condition {
+                is_verdict: state.cause == StateCause::Checks,
+                ..Condition::new(ConditionKind::ServerDown, &name, severity, text)
+            })
         })
     }
 
@@ -552,7 +553,10 @@ fn serves_early(server: &str) -> Condition {
     let text = format!(
         "server {server} has clients before its warm-up has ended, because no other server was usable: they may fail until its application is ready"
     );
-    Condition::new(ConditionKind::ServerDown, server, Severity::Warning, text)
+    Condition {
+        is_verdict: true,
+        ..Condition::new(ConditionKind::ServerDown, server, Severity::Warning, text)
+    }
 }
 
 const fn warning_unless(is_planned: bool) -> Severity {

@@ -286,8 +286,9 @@ impl Notifier {
             let awaits_checks = queues.ledger.awaits_checks(m);
             let view = LaneView::of(notify, Lane::Usual, m);
             if !awaits_checks || queues.outbox.has_beginning() {
-                let is_restricted = view.as_ref().and_then(LaneView::rule).is_some();
-                let alert = queues.outbox.step(notify, hold, is_restricted, m.now);
+                let rule = view.as_ref().and_then(LaneView::rule);
+                let is_outside_hours = matches!(rule, Some(Restriction::Hours(_)));
+                let alert = queues.outbox.step(notify, hold, is_outside_hours, m.now);
                 steps.extend(alert.map(NotifyAction::Send));
             }
             if hold == Hold::Nothing {

@@ -21,7 +21,7 @@ use crate::state::events::typed::TypedEvent;
 use crate::state::overlay::Overlay;
 use crate::state::restarts::Restart;
 use crate::state::{Facts, placement, server_status};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// A condition is over once it has been absent for this long.
@@ -117,12 +117,14 @@ pub struct Tracker {
     has_found_vip_free: bool,
     next_survey: Instant,
     seen: BTreeMap<Key, Seen>,
-    /// The present viewpoint, and when it began.
+    /// The present viewpoint, and when it began. The state of the disks does not interrupt a leadership.
     viewpoint: (Viewpoint, Instant),
     /// The conditions that this node announced itself and has not yet ended, with their severities.
     raised: BTreeMap<Key, Severity>,
-    /// This leader without a log has taken over the ends that it cannot record.
-    has_adopted_ends: bool,
+    /// Since when this node has led without a log.
+    log_lost_at: Option<Instant>,
+    /// The conditions that this node has raised or adopted since the last logged event.
+    taken_over: BTreeSet<Key>,
     /// When the loss of quorum that this node announced began.
     quorum_lost_at: Option<Timestamp>,
     /// The severity at which this run of the agent has announced that loss. A duplicate is better
@@ -149,7 +151,8 @@ impl Tracker {
             seen: BTreeMap::new(),
             viewpoint: (Viewpoint::Stale, now),
             raised: BTreeMap::new(),
-            has_adopted_ends: false,
+            log_lost_at: None,
+            taken_over: BTreeSet::new(),
             quorum_lost_at: None,
             announced: None,
             open: Default::default(),
@@ -225,10 +228,11 @@ impl Tracker {
         }
         self.seen
             .retain(|_, s| now.saturating_since(s.last) < CLEAR_AFTER);
-        if self.viewpoint.0 != viewpoint {
-            self.viewpoint = (viewpoint, now);
-            self.has_adopted_ends = false;
-        }
+        let (before, since) = self.viewpoint;
+        let continues = before == viewpoint || (before.leads() && viewpoint.leads());
+        self.viewpoint = (viewpoint, if continues { since } else { now });
+        let has_no_log = viewpoint == Viewpoint::LeaderWithoutLog;
+        self.log_lost_at = has_no_log.then(|| self.log_lost_at.unwrap_or(now));
         let mut changes = Vec::from_iter(self.quorum_change(now, facts));
         changes.extend(self.raise_alerts(now, facts));
         changes.extend(self.resolve_alerts(now, facts));
@@ -236,6 +240,7 @@ impl Tracker {
         if viewpoint.leads() {
             if self.open.0 != facts.events.last_seq() {
                 self.open = (facts.events.last_seq(), open_conditions(facts));
+                self.taken_over.clear();
                 let key = (ConditionKind::RedundancyLost, String::new());
                 self.must_repeat_redundancy = facts.restarts.is_empty()
                     && self.open.1.contains_key(&key)
@@ -256,10 +261,21 @@ impl Tracker {
 
     /// Whether the condition is present and has lasted long enough to announce.
     fn has_lasted(&self, seen: &Seen, now: Instant) -> bool {
-        use ConditionKind::*;
+        let (viewpoint, since) = self.viewpoint;
         let hold = match seen.condition.kind {
             // A failing application has already outlasted an ordinary failover.
-            VipDown if seen.condition.began.is_some() => CONFIRMED,
+            ConditionKind::VipDown if seen.condition.began.is_some() => Some(CONFIRMED),
+            // A new owner inherits the probe's failures, so it first lets the standbys probe again.
+            ConditionKind::VipUnreachable if viewpoint.leads() && now < since + CONFIRMED => None,
+            kind => self.hold_time(kind),
+        };
+        seen.last == now && hold.is_some_and(|hold| now.saturating_since(seen.since) >= hold)
+    }
+
+    /// How long a condition must last before it is announced. `None` if it never is.
+    fn hold_time(&self, kind: ConditionKind) -> Option<Duration> {
+        use ConditionKind::*;
+        Some(match kind {
             QuorumLost | VipDown => self.fails_over_in(),
             // A restarted agent grants no lease for one failover timeout.
             NodeDown | RedundancyLost => RESTART.max(self.failover_timeout + CONFIRMED),
@@ -271,15 +287,10 @@ impl Tracker {
             SegmentFault | ProbeMissing | StopPending | LeftOut => RESTART,
             ChannelFailed => RECEIVER_RESTART,
             ExtraActive => SWITCHOVER,
-            // The probe has failed several times by then. A new owner inherits those failures, so
-            // it first lets the standbys probe again.
-            VipUnreachable if self.viewpoint.0.leads() && now < self.viewpoint.1 + CONFIRMED => {
-                return false;
-            }
+            // The probe has failed several times by then.
             VipUnreachable => Duration::ZERO,
-            MaintenanceLock | Connectivity | Consistency | Uneven | Advisory => return false,
-        };
-        seen.last == now && now.saturating_since(seen.since) >= hold
+            MaintenanceLock | Connectivity | Consistency | Uneven | Advisory => return None,
+        })
     }
 
     fn fails_over_in(&self) -> Duration {

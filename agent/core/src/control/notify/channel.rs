@@ -71,6 +71,7 @@ pub(super) struct ChannelState {
     pub(super) problem: Option<String>,
     pub(super) dropped: u64,
     pub(super) last_dropped: String,
+    delivered_at: Option<Instant>,
     was_leader: bool,
     /// The problem concerns a message or a recipient, so a mere login does not disprove it.
     has_lost_message: bool,
@@ -229,6 +230,7 @@ impl ChannelState {
             Ok(receipt) => {
                 // A pause stays: a concurrent attempt may just have caused it.
                 self.delivered(receipt.refused);
+                self.delivered_at = Some(m.now);
                 return Verdict::Sent(receipt.audit_head);
             }
             Err(failure) => failure,
@@ -254,10 +256,9 @@ impl ChannelState {
             _ => {}
         }
         let first = before.as_ref().map_or(m.now, |b| b.first);
-        if may_drop
-            && m.now.saturating_since(first) >= GIVE_UP_AFTER
-            && !reports_open_fault(attempt, m)
-        {
+        // If the receiver accepts other messages, this one only blocks those behind it.
+        let is_kept = self.delivered_at <= Some(first) && reports_open_fault(attempt, m);
+        if may_drop && m.now.saturating_since(first) >= GIVE_UP_AFTER && !is_kept {
             let why = format!(
                 "delivery failed for {}: {why}",
                 format_duration(GIVE_UP_AFTER)

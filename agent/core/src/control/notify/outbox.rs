@@ -3,8 +3,7 @@
 use super::channel::{Backoff, Hold, Verdict};
 use super::{DeliveryAttempt, Outgoing, Route};
 use crate::base::time::{Instant, Timestamp};
-use crate::model::NotifyChannel;
-use crate::state::events::rating::Rated;
+use crate::model::{NotifyChannel, Severity};
 use crate::state::notify::Lane;
 use std::collections::VecDeque;
 
@@ -33,12 +32,13 @@ impl Outbox {
         self.waiting.push_back(alert);
     }
 
-    /// While the channel `is_restricted` by its hours or its rate limit, only urgent alerts are due.
+    /// Outside the channel's hours, the beginning of a warning waits. Its end does not, because a
+    /// restart would lose it, and a late one could close a newer alert from the log.
     pub(super) fn step(
         &mut self,
         notify: &NotifyChannel,
         hold: Hold,
-        is_restricted: bool,
+        is_outside_hours: bool,
         now: Instant,
     ) -> Option<DeliveryAttempt> {
         let waits = match hold {
@@ -49,7 +49,9 @@ impl Outbox {
         if waits || self.is_busy() {
             return None;
         }
-        let is_due = |alert: &Outgoing| !is_restricted || Rated::alone(&alert.event).is_urgent;
+        let is_due = |alert: &Outgoing| {
+            !is_outside_hours || alert.severity == Severity::Critical || alert.begins().is_none()
+        };
         let next = self.waiting.iter().position(is_due)?;
         let alert = self.waiting.remove(next)?;
         self.sending = Some(alert.clone());

@@ -46,8 +46,9 @@ fn a_logged_alert_ends_although_its_end_cannot_be_logged() {
     site.obstacle(2, "its adapter is down");
     site.run(60);
     site.can_commit = false;
+    assert_eq!(site.run(7), NONE);
     site.obstacle(2, "");
-    assert_eq!(site.run(60), ["15 node-eligible warning"]);
+    assert_eq!(site.run(60), ["1 node-eligible warning"]);
 }
 
 #[test]
@@ -60,7 +61,31 @@ fn a_warning_ends_as_a_warning_after_a_restart() {
     (site.can_commit, site.follows) = (true, true);
     site.restart_tracker();
     site.tracker.resume_raised(&marker);
-    assert_eq!(site.run(60), ["15 node-eligible warning"]);
+    assert_eq!(site.run(60), ["23 node-eligible warning"]);
+}
+
+#[test]
+fn only_the_verdict_of_its_checks_announces_a_server() {
+    let mut site = on_full_disks();
+    let mut down = Condition::new(ConditionKind::ServerDown, "b/s1", Warning, "forced".into());
+    assert_eq!(site.run_with(60, |_| vec![down.clone()]), NONE);
+    down.is_verdict = true;
+    assert_eq!(
+        site.run_with(60, |_| vec![down.clone()]),
+        ["0 server-down warning"]
+    );
+}
+
+#[test]
+fn a_disk_at_its_limit_delays_no_logged_end() {
+    let mut site = Site::new();
+    site.obstacle(2, "its adapter is down");
+    site.run(60);
+    site.obstacle(2, "");
+    site.can_commit = false;
+    assert_eq!(site.run(1), NONE);
+    site.can_commit = true;
+    assert_eq!(site.run(1), ["0 node-eligible warning"]);
 }
 
 #[test]

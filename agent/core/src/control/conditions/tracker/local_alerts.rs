@@ -44,6 +44,7 @@ impl Tracker {
             };
             if self.has_lasted(seen, now) && self.raised.get(key) < Some(&severity) {
                 self.raised.insert(key.clone(), severity);
+                self.taken_over.insert(key.clone());
                 let alert = Condition {
                     severity,
                     ..seen.condition.clone()
@@ -56,8 +57,7 @@ impl Tracker {
 
     /// Whether the disks have failed for longer than a handover or a restart takes to mend that.
     fn has_lost_log(&self, now: Instant) -> bool {
-        let (viewpoint, since) = self.viewpoint;
-        viewpoint == Viewpoint::LeaderWithoutLog && now >= since + RESTART
+        self.log_lost_at.is_some_and(|at| now >= at + RESTART)
     }
 
     /// The severity at which this node must announce a condition itself, if it must.
@@ -77,7 +77,7 @@ impl Tracker {
             // The log may have the beginning already, but a message needs a write too.
             (VipDown, _) => !self.awaits_survivor(seen, now, facts),
             // As with a log, a server needs the verdict of its checks.
-            (ServerDown, _) => seen.condition.began.is_none(),
+            (ServerDown, _) => seen.condition.is_verdict,
             _ => is_local_kind(kind),
         };
         (is_due && severity >= Severity::Warning).then_some(severity)
@@ -85,13 +85,13 @@ impl Tracker {
 
     /// Takes over the logged alerts whose conditions have ended since the last write.
     fn adopt_ends(&mut self, now: Instant, facts: &Facts) {
-        if !self.has_lost_log(now) || self.has_adopted_ends {
+        if !self.has_lost_log(now) {
             return;
         }
-        self.has_adopted_ends = true;
         for (key, severity) in open_conditions(facts) {
             let present = self.seen.get(&key).map(|seen| seen.condition.severity);
-            if severity >= Severity::Warning && present < Some(severity) && is_local_kind(key.0) {
+            let is_alert = severity >= Severity::Warning && is_local_kind(key.0);
+            if is_alert && present < Some(severity) && self.taken_over.insert(key.clone()) {
                 self.raised.entry(key).or_insert(severity);
             }
         }
@@ -139,6 +139,13 @@ impl Tracker {
                 !is_observed || present.is_some() || recorded.get(key) >= Some(&announced)
             }
             ConditionKind::BackendDown if self.awaits_port_down(now, facts, &key.1) => true,
+            // The next leader may have yet to log a warning that a leader without a log has raised.
+            kind if viewpoint == Viewpoint::Follower
+                && announced < Severity::Critical
+                && now < since + OUTAGE_KNOWN_WITHIN + self.hold_time(kind).unwrap_or_default() =>
+            {
+                true
+            }
             _ if viewpoint.leads() && !self.is_observable(key, now, facts) => true,
             _ => {
                 !knows_backends

@@ -287,7 +287,13 @@ fn a_warning_from_the_own_queue_waits_for_the_hours_and_an_outage_overtakes_it()
     world.end(0, &sent[0], Ok(()));
     assert_eq!(world.turn(0), []);
     world.now = DAY + 5 * HOUR;
-    assert_eq!(kinds(&world.turn(0)[0]), ["disk-fault"]);
+    let sent = world.turn(0);
+    assert_eq!(kinds(&sent[0]), ["disk-fault"]);
+    world.end(0, &sent[0], Ok(()));
+    world.now = DAY + 20 * HOUR;
+    let end = condition(ConditionKind::DiskFault, Severity::Warning, true);
+    world.with(0, |t, m| t.send_directly(end, m));
+    assert_eq!(kinds(&world.turn(0)[0]), ["disk-recovered"]);
 }
 
 #[test]
