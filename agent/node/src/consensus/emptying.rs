@@ -151,7 +151,10 @@ impl<R: Runtime> Consensus<R> {
 
     /// Counts the jobs that `node` forwards to this machine. `None` if it does not answer.
     pub(crate) async fn ask_for_jobs(&self, node: NodeId, since: Instant) -> Option<JobCount> {
-        let min_age = self.env.clock.now() - since;
+        let waited = self.env.clock.now() - since;
+        // The peer measures ages on its own clock. If that is slower, a job from just before `since`
+        // would look too young after a long wait, so this allows for 2 % of drift.
+        let min_age = waited - waited / 50;
         let body = ha_format::encode(CURRENT.min, &JobQuery { min_age }).ok()?;
         let at = self.address_of(node)?;
         let call = self
