@@ -42,6 +42,9 @@ pub struct Node {
     pub stalled_ms: u64,
     #[serde(default)]
     pub slow_disk: bool,
+    /// `sound` if the leader can count on it. Release 0.7.0 does not say.
+    #[serde(default)]
+    pub standing: String,
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -52,6 +55,8 @@ pub struct FaultTolerance {
     without_quorum: u32,
     #[serde(default)]
     critical: Vec<String>,
+    #[serde(default)]
+    weaknesses: Vec<String>,
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -108,7 +113,14 @@ impl Status {
     /// How many nodes may fail before the quorum is lost.
     pub fn tolerated_failures_with_quorum(&self) -> Option<u32> {
         let tolerance = self.fault_tolerance.as_ref()?;
-        Some(tolerance.deaths - tolerance.without_quorum)
+        if tolerance.weaknesses.is_empty() {
+            return Some(tolerance.deaths - tolerance.without_quorum);
+        }
+        // A service without a spare server makes the figure 0, whatever the quorum tolerates.
+        let voters = Vec::from_iter(self.nodes.iter().filter(|node| node.state != "learner"));
+        let sound = voters.iter().filter(|node| node.standing == "sound");
+        let spare = sound.count().checked_sub(voters.len() / 2 + 1)?;
+        u32::try_from(spare).ok()
     }
 
     /// The nodes whose loss causes an outage.
