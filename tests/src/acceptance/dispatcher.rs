@@ -96,7 +96,7 @@ pub(super) fn run(looks: &mut Looks) {
     maintenance(looks, &site);
     growth::look(looks, &mut site, &guide);
     growth::management(looks, &site, &guide, &management);
-    owner_dies(looks, &mut site, Duration::from_secs(2));
+    owner_dies(looks, &mut site, super::TAKEOVER);
 }
 
 fn owner_dies(looks: &mut Looks, site: &mut Site, downtime_max: Duration) {

@@ -157,6 +157,9 @@ fn machines(nodes: u8, agent_says: Vec<(u8, String)>) -> Cluster {
     })
 }
 
+/// The profiles have `timing = "wan"`, whose failover timeout is 2 s.
+const TAKEOVER: Duration = Duration::from_secs(3);
+
 /// Starts the error of a check whose only failure is a time limit. Tests may retry such a check.
 pub const TOO_SLOW: &str = "too slow";
 

@@ -23,6 +23,8 @@ const ALSO_HEALTHY: &str = "answer 000000009SUCCESS000000008END_MARK, by the sec
 const SPARE: &str = "answer 000000009SUCCESS000000008END_MARK, by the spare one";
 const ILL: &str = "answer 000000009FAILURE000000008END_MARK";
 const MESH: &str = "\n[[mesh]]\nname = \"message-agents\"\nlabel = \"imagenow\"\nports = [7200]\n";
+/// A sticky client waits for at most one connect timeout.
+const LEAVES_DEAD_SERVER: Duration = Duration::from_secs(5);
 const NOTICED: Duration = Duration::from_secs(12);
 
 fn says(how: &str) -> &str {
@@ -156,7 +158,7 @@ pub(super) fn run(looks: &mut Looks) {
                 within(SOON, || commit(client, to))?;
                 longest = longest.max(began.elapsed());
             }
-            if longest > Duration::from_secs(5) {
+            if longest > super::TAKEOVER + LEAVES_DEAD_SERVER {
                 return Err(format!(
                     "{}: a commit took {} ms",
                     super::TOO_SLOW,
