@@ -46,6 +46,11 @@ fn params(name: &str) -> CertificateParams {
     params
 }
 
+/// [`with_full_signature`] knows the signatures of this curve.
+fn p256_key() -> KeyPair {
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap()
+}
+
 /// Signs until both numbers of the signature have their full length. Wine rejects a valid ECDSA
 /// signature in which a number begins with a zero byte, which is one in 128.
 fn with_full_signature<T: AsRef<[u8]>>(sign: impl Fn() -> T) -> T {
@@ -64,7 +69,7 @@ impl Authority {
             rcgen::KeyUsagePurpose::KeyCertSign,
             rcgen::KeyUsagePurpose::CrlSign,
         ];
-        let key = KeyPair::generate().unwrap();
+        let key = p256_key();
         let sign = || match parent {
             Some(parent) => params.signed_by(&key, &parent.issuer),
             None => params.self_signed(&key),
@@ -129,7 +134,7 @@ impl Authority {
             &[1, 3, 6, 1, 5, 5, 7, 1, 1],
             access,
         )];
-        let key = KeyPair::generate().unwrap();
+        let key = p256_key();
         let sign = || params.signed_by(&key, &self.issuer).unwrap().der().clone();
         let mut chain = vec![with_full_signature(sign)];
         // Wine refuses an unknown root only if it has seen it: it accepts an incomplete chain.
