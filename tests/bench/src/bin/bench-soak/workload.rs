@@ -127,8 +127,8 @@ impl Workload {
         wait::until("the cluster to be healthy", BOUND, || {
             let owner = self.cluster.wait_for_owner(BOUND);
             let status = self.cluster.status_at(owner)?;
-            let is_healthy =
-                status.tolerated_failures() == Some(1) && status.server("server-1") == "UP";
+            let is_healthy = status.tolerated_failures_with_quorum() == Some(1)
+                && status.server("server-1") == "UP";
             is_healthy
                 .then_some(owner)
                 .ok_or_else(|| format!("{:?}", status.nodes))
