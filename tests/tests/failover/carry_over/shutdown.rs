@@ -32,6 +32,8 @@ fn a_standby_closes_its_idle_connections_and_waits_through_a_pause() {
     sleep(IDLE_AFTER);
     cluster.stop_agent(2);
     cluster.start_agent(2);
+    // The leader counts on the stopped agent for a failover timeout, so its status proves nothing yet.
+    wait::until("the new agent to answer", BOUND, || cluster.status_at(2));
     cluster.wait_for_all_serving();
     wait_for_fault_tolerance(&cluster);
     to_standby.exchange(1).expect("a plain stop closes nothing");
@@ -40,8 +42,10 @@ fn a_standby_closes_its_idle_connections_and_waits_through_a_pause() {
     thread::scope(|scope| {
         let (printing, end) = mpsc::channel();
         let job = scope.spawn(move || print_until(job, &end));
-        let shutdown =
-            scope.spawn(|| cluster.cli_at(2, &["patch", "--for-reboot", "--yes"], BOUND));
+        let shutdown = scope.spawn(|| {
+            let reply = cluster.cli_at(2, &["patch", "--for-reboot", "--yes"], BOUND);
+            reply.ok().expect("the shutdown may go on")
+        });
         assert_reset("a shutdown", vec![to_standby], Instant::now(), SOON);
         for connection in &mut to_others {
             connection
@@ -56,8 +60,7 @@ fn a_standby_closes_its_idle_connections_and_waits_through_a_pause() {
         });
         drop(printing);
         job.join().expect("no panic").expect("the job ends whole");
-        let reply = shutdown.join().expect("no panic").ok();
-        let reply = reply.expect("the shutdown may go on");
+        let reply = shutdown.join().expect("no panic");
         assert!(reply.contains("\"finished\""), "{reply}");
     });
 }
