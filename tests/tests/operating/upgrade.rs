@@ -9,7 +9,7 @@ mod stopped;
 mod survivor;
 
 use ha_tests::carry_over::{BOUND, Jobs, wait_for_fault_tolerance};
-use ha_tests::client::many;
+use ha_tests::client::{History, Pace, many};
 use ha_tests::cluster::{Cluster, Plan, Timing, agent_program, release_dir};
 use ha_tests::scenario::{SOON, Watched};
 use ha_tests::servers::receivers::Receivers;
@@ -32,6 +32,10 @@ const OLD_RELEASE: &str = "0.5.0";
 const OLD_VERSION: u64 = 4;
 /// The leader waits a minute after the last node's upgrade.
 const ACTIVE_WITHIN: Duration = Duration::from_secs(120);
+/// Outlasts three retransmissions, so that a request that a move has delayed differs from a lost one.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// Each of the seven steps moves the VIP at most twice.
+const MOVES_MAX: usize = 2 * 7;
 /// New sticky clients per step.
 const CLIENTS: u32 = 20;
 
@@ -166,6 +170,14 @@ fn assert_moves_are_notices(receivers: &Receivers) {
     );
 }
 
+/// A move may delay one connection by a second, because the next owner drops its segments until it
+/// has the former owner's list.
+fn assert_few_are_late(history: &History) {
+    let waits = history.attempts.iter().map(|a| a.ended - a.started);
+    let late = waits.filter(|wait| *wait >= Pace::default().bound).count();
+    assert_timing!(Latency, late <= MOVES_MAX, "{late} were late: {history}");
+}
+
 /// Once the newest version is active, the release's agent can neither start nor join.
 fn assert_release_is_refused(cluster: &mut Cluster) {
     let owner = wait_for_fault_tolerance(cluster);
@@ -200,7 +212,7 @@ fn three_nodes_upgrade_roll_back_and_upgrade_without_cutting_a_job() {
     let old = plan.agent_program();
     let new = agent_program();
     let mut upgrade = Upgrade {
-        run: Watched::start(plan),
+        run: Watched::patient(plan, PATIENCE),
         steps: 0,
         sticky: many::Map::default(),
         tokens: Vec::new(),
@@ -245,6 +257,8 @@ fn three_nodes_upgrade_roll_back_and_upgrade_without_cutting_a_job() {
     assert_moves_are_notices(&receivers);
     assert_release_is_refused(&mut upgrade.run.cluster);
     upgrade.verify();
-    // `finish` fails if two nodes ever answered for the VIP. Each step moves it at most twice.
-    upgrade.run.finish().assert_no_connect_failed(2 * 7);
+    // `finish` fails if two nodes ever answered for the VIP.
+    let seen = upgrade.run.finish();
+    seen.assert_no_connect_failed(MOVES_MAX);
+    assert_few_are_late(&seen.history);
 }
