@@ -85,6 +85,7 @@ kinds! {
     31 => ha_core::routing::jobs::JobCount,
     32 => ha_core::control::cut_jobs::JobList,
     33 => ha_core::control::local_changes::SavedChanges,
+    34 => ha_core::control::controller::SharedEvidence,
 }
 
 /// Why a record cannot be decoded or encoded.

@@ -215,6 +215,7 @@ impl PeerChannels {
             Call::Merge => client.merge(envelope).await,
             Call::Jobs => client.jobs(envelope).await,
             Call::JobList => client.job_list(envelope).await,
+            Call::Evidence => client.evidence(envelope).await,
             Call::CarryOver => client.carry_over(envelope).await,
             Call::Release => client.release(envelope).await,
             Call::InstallSnapshot => {

@@ -25,6 +25,7 @@ pub mod peer_addresses;
 pub mod recovery;
 mod replica_wait;
 pub mod revert_guard;
+mod shared_evidence;
 pub(crate) mod shutdown;
 mod takeover;
 pub mod terms;

@@ -73,6 +73,8 @@ pub enum Call {
     Jobs,
     /// Lists the sender's running jobs, and those that were cut.
     JobList,
+    /// Shares what the VIP owner has observed of the servers.
+    Evidence,
 }
 
 /// Why a call failed.

@@ -22,6 +22,9 @@ pub async fn handle_request<R: Runtime>(
     body: &[u8],
 ) -> io::Result<Vec<u8>> {
     let answer = consensus.handle(from, call, body).await?;
+    if call == Call::Evidence {
+        return consensus.receive_evidence(driver, body).await;
+    }
     // A ping renews no grant, so it must not postpone this node's campaign.
     let is_ping = || {
         matches!(

@@ -236,6 +236,9 @@ impl<R: Runtime> Node<R> {
         node.env.tasks.spawn_background("binder", binding);
         node.start_backlog();
         node.start_job_tasks();
+        let sharing = node.consensus.clone();
+        let sharing = Box::pin(sharing.run_shared_evidence(node.driver.clone()));
+        node.env.tasks.spawn_background("evidence", sharing);
         node.spawn("report", reporter.run(found, servers));
         Ok(node)
     }

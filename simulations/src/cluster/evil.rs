@@ -304,6 +304,7 @@ fn nonsense(me: NodeId, target: &Running, known: u64, last: u64) -> Option<(Call
         | Call::Merge
         | Call::CarryOver
         | Call::Jobs
+        | Call::Evidence
         | Call::JobList => encoded(&Lease {
             term: vote.term,
             sent: instant(),

@@ -94,6 +94,7 @@ fn lie(universe: &Universe, to: usize, call: Call, answer: &[u8]) -> Option<Vec<
         | Call::Merge
         | Call::CarryOver
         | Call::Jobs
+        | Call::Evidence
         | Call::JobList => None,
     }
 }

@@ -80,7 +80,7 @@ pub struct Model {
     mailbox: mailbox::Mailbox,
     affinity: affinity::Affinity,
     ends: naming::Ends,
-    /// The known faults and exceptions that this run has met.
+    /// The exceptions that this run has met.
     excuses: BTreeSet<excuses::Excuse>,
     /// How many numbers the calendar has drawn.
     draws: u64,

@@ -4,4 +4,3 @@ mod cluster;
 mod controllers;
 mod direct;
 mod ideal;
-mod site;

@@ -94,6 +94,7 @@ macro_rules! methods {
             ("Consensus/Release", MEMBER),
             ("Consensus/Merge", MEMBER),
             ("Consensus/CarryOver", MEMBER),
+            ("Consensus/Evidence", MEMBER),
             ("Consensus/JobList", MEMBER),
             ("Consensus/Jobs", MEMBER),
             ("Consensus/History", MEMBER),

@@ -54,7 +54,7 @@ impl PeerService {
         let body = if body.len() <= IN_PLACE_MAX
             && !matches!(
                 call,
-                Call::Merge | Call::CarryOver | Call::Jobs | Call::JobList
+                Call::Merge | Call::CarryOver | Call::Jobs | Call::JobList | Call::Evidence
             ) {
             handle_request(&self.cx.consensus, &self.cx.driver, from, call, &body).await
         } else {
@@ -132,7 +132,9 @@ impl Service for PeerService {
     async fn jobs(&self, r: Request<Envelope>) -> RpcResult<Envelope> {
         self.answer(Call::Jobs, r).await
     }
-
+    async fn evidence(&self, r: Request<Envelope>) -> RpcResult<Envelope> {
+        self.answer(Call::Evidence, r).await
+    }
     async fn job_list(&self, r: Request<Envelope>) -> RpcResult<Envelope> {
         self.answer(Call::JobList, r).await
     }

@@ -60,6 +60,7 @@ const CELLS: &str = "
     Consensus/Heartbeats      -----m---
     Consensus/Release         -----m---
     Consensus/Merge           -----m---
+    Consensus/Evidence        -----m---
     Consensus/JobList         -----m---
     Consensus/Jobs            -----m---
     Consensus/CarryOver       -----m---

@@ -30,6 +30,8 @@ pub struct Serving {
     pub(super) now: Instant,
     /// Before this time, a service may have had other servers.
     pub(super) configured_at: Instant,
+    /// From the end of the previous VIP owner until this node had its first results.
+    pub(super) vacancy: Range<Instant>,
     pub(super) servers: Arc<BTreeMap<ServerId, ServerRecord>>,
     /// Since when this node has answered for the virtual IPs although their check fails.
     pub(super) application_fails_since: Option<Instant>,
@@ -177,7 +179,12 @@ impl Serving {
             // An unusable server counts too, because it may have been the last to serve.
             latest = latest.max(stopped_at.or(Some(self.now)));
         }
-        latest.or(Some(self.configured_at))
+        let since = latest.unwrap_or(self.configured_at);
+        // A server that seemed usable only while no node knew better has served nobody.
+        if self.vacancy.contains(&since) {
+            return Some(self.vacancy.start.max(self.configured_at).min(since));
+        }
+        Some(since)
     }
 
     /// The time without a server that preceded a service's present servers. It is empty if they
@@ -254,13 +261,25 @@ impl ServerRecord {
         self.marks.clear();
     }
 
+    /// Since when the server has not served. `None` if it serves.
+    pub fn unserved_since(&self) -> Option<Instant> {
+        (!self.serves()).then_some(self.served_until)
+    }
+
+    /// Takes an earlier owner's time for the start of the present failure.
+    pub fn backdate(&mut self, unserved_since: Instant) {
+        if !self.serves() {
+            self.served_until = self.served_until.min(unserved_since);
+        }
+    }
+
     const fn serves(&self) -> bool {
         self.gets_clients && self.failing_since.is_none()
     }
 
     /// Since when it has not met the need. A server's `own_port` replaces that of the frontend.
     fn stopped_at(&self, need: Need, own_port: Option<u16>) -> Option<Instant> {
-        let whole = (!self.serves()).then_some(self.served_until);
+        let whole = self.unserved_since();
         let (Need::Port(port) | Need::Reply(port)) = need else {
             return whole;
         };

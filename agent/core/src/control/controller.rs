@@ -59,6 +59,7 @@ use health::backend_downtime::AvailabilityTracker;
 pub use health::backend_downtime::BackendAvailability;
 pub use health::checks::{CheckCounts, CheckReport};
 use health::evidence::Evidence;
+pub use health::evidence::{Part, SharedEvidence, SharedServer};
 use inputs::Inputs;
 use leadership::Leadership;
 use maintenance::planned::PlanScheduler;
@@ -180,6 +181,7 @@ impl Controller {
             // These are at most evidence.
             Event::Tick | Event::ServerHeard { .. } | Event::DeadServers(_) => {}
             Event::ClientConnect(_) | Event::Exchange(_) | Event::VipCheckFailing(_) => {}
+            Event::SharedEvidence(_) => {}
             Event::Raft(status) => self.on_raft(now, status, &mut actions),
             Event::Applied(facts) => self.on_applied(now, facts, &mut actions),
             Event::LeaseAnswered {

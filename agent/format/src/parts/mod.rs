@@ -5,6 +5,7 @@ mod config;
 mod cut_jobs;
 mod direct;
 mod events;
+mod evidence;
 mod facts;
 mod failovers;
 mod incidents;

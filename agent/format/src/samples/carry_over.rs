@@ -4,9 +4,12 @@ use super::{Samples, model};
 use crate::RecordError;
 use ha_core::base::id::ServerId;
 use ha_core::control::carry_over::{CarriedList, CarriedSession, ListReply, SessionOrder};
+use ha_core::control::controller::{Part, SharedEvidence, SharedServer};
 use ha_core::control::cut_jobs::{Job, JobList};
 use ha_core::control::tickle::ClientConnection;
 use ha_core::routing::jobs::{JobCount, JobQuery};
+use ha_core::state::overlay::Liveness;
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
 use std::time::Duration;
 
@@ -37,6 +40,9 @@ pub(super) fn lists(samples: &mut Samples) -> Result<(), RecordError> {
             cut,
         };
         samples.record("job-list", "all", list)?;
+    }
+    if samples.at.0 >= 7 {
+        samples.record("evidence", "all", shared_evidence())?;
     }
     let vip4 = IpAddr::from([10, 0, 0, 100]);
     let vip6 = IpAddr::V6(Ipv6Addr::new(0xfd00, 0, 0, 0, 0, 0, 0, 100));
@@ -88,4 +94,32 @@ pub(super) fn lists(samples: &mut Samples) -> Result<(), RecordError> {
     };
     samples.record("list-reply", "owner", reply)?;
     samples.record("list-reply", "standby", ListReply::default())
+}
+
+fn shared_evidence() -> SharedEvidence {
+    let age = Duration::from_millis(7500);
+    let parts = [Part::Check, Part::NodeCheck, Part::Port(515)];
+    let failing = SharedServer {
+        failures: parts.map(|part| (part, age)).into(),
+        doubted_for: Some(age),
+        unserved_for: Some(age),
+        hangs: [(9100, (age * 2, age))].into(),
+        is_avoided: true,
+        liveness: Liveness::Heard,
+    };
+    let mut servers = BTreeMap::from([(ServerId(1), failing)]);
+    let doubts = [
+        Liveness::MayBeCold,
+        Liveness::Suspect,
+        Liveness::Silent,
+        Liveness::Overdue,
+    ];
+    for (id, liveness) in (2..).zip(doubts) {
+        servers.entry(ServerId(id)).or_default().liveness = liveness;
+    }
+    SharedEvidence {
+        epoch: 7,
+        sequence: 3,
+        servers,
+    }
 }

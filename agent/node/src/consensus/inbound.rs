@@ -83,6 +83,8 @@ impl<R: Runtime> Consensus<R> {
                 .receive(self.env.clock.now(), from, body),
             Call::Jobs => self.answer_job_query(from, body).await,
             Call::JobList => self.receive_job_list(from, body).map(|()| Vec::new()),
+            // The caller passes it to the controller, if this node accepts calls at all.
+            Call::Evidence => Ok(Vec::new()),
             Call::Release => {
                 let release: Lease = self.versions.decode_from(from, body)?;
                 let outcome = lock(&self.grant).on_release(from, release);

@@ -27,7 +27,7 @@ use crate::wire::certificates::{CLIENT, Cluster, SERVER, WITHIN, id};
 use crate::wire::clock::StoppedClock;
 use crate::wire::echo::{Echo, HEARTBEATS};
 
-const CALLS: [Call; 9] = [
+const CALLS: [Call; 10] = [
     Call::AppendEntries,
     Call::Vote,
     Call::PreVote,
@@ -37,6 +37,7 @@ const CALLS: [Call; 9] = [
     Call::CarryOver,
     Call::Jobs,
     Call::JobList,
+    Call::Evidence,
 ];
 
 impl Cluster {

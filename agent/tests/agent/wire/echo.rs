@@ -81,6 +81,9 @@ impl Consensus for Echo {
     async fn job_list(&self, r: Request<Envelope>) -> Result<Response<Envelope>, Status> {
         Echo::answer(8, r)
     }
+    async fn evidence(&self, r: Request<Envelope>) -> Result<Response<Envelope>, Status> {
+        Echo::answer(9, r)
+    }
     async fn history(&self, _: Request<HistoryRequest>) -> Result<Response<HistoryReply>, Status> {
         Err(Status::unimplemented("the echo server has no log"))
     }

@@ -1,7 +1,6 @@
 //! What the judge counts instead of reporting it. docs/dev/site-simulation.md explains each entry.
 //!
-//! A known fault is a defect of the product. Delete its entry with the fix, and the compiler
-//! then names the rule that tolerated it. An exception is a limit of the design.
+//! An exception is a limit of the design. A defect of the product gets a fix, and no entry.
 
 use super::Site;
 use crate::cluster::trace;
@@ -30,8 +29,6 @@ macro_rules! excuses {
 }
 
 excuses! {
-    LATE_REPORT 1 "KNOWN FAULT: a new VIP owner counts the age of a failure from its takeover",
-    SILENT_RETRIES 1 "KNOWN FAULT: a former owner retries a silent server",
     UNRECORDED_ISOLATION 1 "exception: the last running node records no outage when it is cut off",
     UNRECORDED_WAIT 1 "exception: the history lacks a wait in which no connect has failed",
     BRIEF_AGENT 1 "exception: an agent that stops right after its start or a failure records no outage",

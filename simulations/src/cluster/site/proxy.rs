@@ -35,8 +35,6 @@ use std::time::Duration;
 
 /// How long after a handover the former owner holds a SYN for its successor.
 const SYN_HELD_FOR: u64 = 500;
-/// Three connect timeouts. The next attempt goes to another server.
-const RETRIES_TIME_OUT_WITHIN: u64 = 15_000;
 
 #[derive(Default)]
 pub(super) struct Sessions {
@@ -226,25 +224,6 @@ impl Accepted {
         }
     }
 
-    /// Excuses the wait while this former owner connects to a silent `node`.
-    fn excuse_retries(&self, node: usize) {
-        let is_silent = node != self.owner && !self.site.machine(node, |m| m.is_connected());
-        let Some(handover) = self.entry.host.handover().filter(|_| is_silent) else {
-            return;
-        };
-        let until = now().min(handover.at + RETRIES_TIME_OUT_WITHIN);
-        self.site.with(|m| {
-            // The device's open connection ends only when this connect has moved the device.
-            for habit in [self.activity.habit, Habit::StaysConnected] {
-                let activity = Activity {
-                    habit,
-                    ..self.activity
-                };
-                m.waits.excuse(activity, excuses::SILENT_RETRIES, until);
-            }
-        });
-    }
-
     fn is_reset(&self) -> bool {
         let gate = &self.running.vip_control.gate;
         !self.site.universe.is_started(self.owner)
@@ -416,7 +395,6 @@ impl Accepted {
                 if self.entry.host.gate.is_finishing() {
                     // The judge forgets each target while the VIP has no owner.
                     waits::on_target(&self.site, self.activity, target);
-                    self.excuse_retries(node);
                 }
                 if self.is_reported_closed(node, ask) {
                     return StepResult::NotListening;

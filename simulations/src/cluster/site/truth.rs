@@ -42,11 +42,14 @@ pub(super) fn on_status(site: &Site, node: usize, conditions: &[Condition]) {
     let lasting_error = site.with(|m| {
         // An agent cannot know what the devices experienced before it started.
         let is_outage = m.truth.witnessed_for[node] > SHOWN_AFTER;
-        let error = if !m.machines[node].is_connected() {
+        let machine = &m.machines[node];
+        let started_at = machine.booted_at.max(machine.agent_down_at.unwrap_or(0));
+        let longest_wait = m.waits.longest_outside_jobs().min(now() - started_at);
+        let error = if !machine.is_connected() {
             None
         } else if is_outage && worst < Some(Severity::Critical) {
             Some("is not CRITICAL while a service fails")
-        } else if m.waits.longest_outside_jobs() > SHOWN_AFTER && worst < Some(Severity::Warning) {
+        } else if longest_wait > SHOWN_AFTER && worst < Some(Severity::Warning) {
             Some("is OK while devices fail")
         } else {
             None
@@ -56,9 +59,7 @@ pub(super) fn on_status(site: &Site, node: usize, conditions: &[Condition]) {
         error.filter(|_| *wrong > tolerated)
     });
     if let Some(error) = lasting_error {
-        let due_after = SHOWN_AFTER + WRONG_STATUSES_MAX * 1000;
-        let excuse = proxy::owner(site).and(excuse_for_new_owner(site, due_after));
-        site.violate_unless(excuse, format!("truth: the status of node-{node} {error}"));
+        site.violate(format!("truth: the status of node-{node} {error}"));
     }
 }
 
@@ -77,28 +78,14 @@ pub(super) fn check_alerts(site: &Site) {
             can_alert && *time > ALERTED_AFTER && time.is_multiple_of(1000)
         });
         if is_due && !has_alert(site) {
-            let excuse =
-                excuse_for_new_owner(site, ALERTED_AFTER).or(excuse_for_lost_owner(site, node));
             site.violate_unless(
-                excuse,
+                excuse_for_lost_owner(site, node),
                 format!(
                     "truth: a service fails, but neither node-{node} nor another node has alerted"
                 ),
             );
         }
     }
-}
-
-/// Applies while the new owner has the VIP, and after its agent has crashed.
-fn excuse_for_new_owner(site: &Site, due_after: u64) -> Option<Excuse> {
-    let (owner, _) = site.with(|m| m.waits.last_owner())?;
-    let claimed_at = site.with(|m| m.waits.claimed_at(now()));
-    let has_crashed = site.machine(owner, |m| {
-        let mut troubles = m.troubles_since(claimed_at);
-        troubles.any(|e| e.trouble == Trouble::AgentCrashed)
-    });
-    let is_new = now() <= claimed_at + due_after;
-    (is_new && (proxy::owner(site).is_some() || has_crashed)).then_some(excuses::LATE_REPORT)
 }
 
 /// Only the VIP owner sees connects fail. If it fails before its alert is due, `node` can time the

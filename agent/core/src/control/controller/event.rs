@@ -1,6 +1,6 @@
 //! The controller's inputs.
 
-use super::{HandoverReason, ObstacleKind};
+use super::{HandoverReason, ObstacleKind, SharedEvidence};
 use crate::base::id::{NodeId, ServerId};
 use crate::base::text::truncate_chars;
 use crate::base::time::{Instant, Timestamp};
@@ -333,6 +333,8 @@ pub enum Event {
     },
     /// The VIP owner has replied to this former owner that these servers seem dead.
     DeadServers(BTreeSet<ServerId>),
+    /// The VIP owner has sent its evidence, or a standby that of an earlier owner.
+    SharedEvidence(Arc<SharedEvidence>),
     /// This node's own report.
     Own(Arc<NodeReport>),
     /// Sessions per server, including those that former owners are finishing.
@@ -376,6 +378,7 @@ impl Event {
             Event::VipCheckFailing(_) => "VIP check failing",
             Event::ServerHeard { .. } => "server heard",
             Event::DeadServers(_) => "dead servers",
+            Event::SharedEvidence(_) => "shared evidence",
             Event::Own(_) => "own report",
             Event::Sessions(_) => "sessions",
             Event::FormerOwners(_) => "former owners",

@@ -7,7 +7,8 @@ use super::owner::handover::Handover;
 use super::owner::{disks, handover_policy, successor, vip_watch};
 use super::{
     BackendAvailability, CheckCounts, CheckReport, Controller, FaultTolerance, LagPolicy,
-    NodeReport, OwnerState, RaftStatus, TakeoverRefusal, Urgency, VoterChangeRefusal, direct,
+    NodeReport, OwnerState, RaftStatus, SharedEvidence, TakeoverRefusal, Urgency,
+    VoterChangeRefusal, direct,
 };
 use crate::base::id::{NodeId, ServerId};
 use crate::base::time::Instant;
@@ -276,6 +277,18 @@ impl Controller {
             serving.unreachable = fault.failures.iter().map(|f| f.at).collect();
         }
         serving
+    }
+
+    /// What the other servers need in order to continue from this node. `None` unless it answers
+    /// for the VIP.
+    pub fn shared_evidence(&self, now: Instant) -> Option<SharedEvidence> {
+        self.evidence
+            .shared(&context_of!(self), now, &self.findings)
+    }
+
+    /// The evidence of an owner before that of `epoch`, if this node has any.
+    pub fn earlier_evidence(&self, now: Instant, epoch: u64) -> Option<SharedEvidence> {
+        self.evidence.earlier(&context_of!(self), now, epoch)
     }
 
     /// The availability by backend name.

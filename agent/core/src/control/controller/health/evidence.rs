@@ -15,6 +15,7 @@
 //! `hangs` | marks a port that answers no request
 //! `review` | probes failed ports until they open, and follows the VIP and the routes
 //! `findings` | applies the thresholds
+//! `sharing` | passes the evidence on to the next owner and to former owners
 
 mod failures;
 mod findings;
@@ -23,6 +24,10 @@ mod machines;
 mod parts;
 mod proven;
 mod review;
+mod sharing;
+
+pub use parts::Part;
+pub use sharing::{SharedEvidence, SharedServer};
 
 use super::ServerHealth;
 use crate::base::id::{NodeId, ServerId};
@@ -35,8 +40,8 @@ use crate::state::{Facts, placement};
 use failures::Failure;
 use hangs::{ReplyHistory, Unanswered};
 use machines::{ProbeResult, Silence};
-use parts::Part;
 use proven::ProvenPorts;
+use sharing::Legacy;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// It outlasts elections, because the probes of a failed owner's servers begin before the takeover.
@@ -65,6 +70,7 @@ pub(in crate::control::controller) struct Evidence {
     /// keeps no failure.
     owner_since: Option<Instant>,
     vip_lost_at: Option<Instant>,
+    legacy: Option<Legacy>,
     /// When this node last knew of a previous owner.
     previous_owner_until: Instant,
     /// Earlier probes make no server silent.
@@ -83,6 +89,11 @@ struct ServerEvidence {
     /// When a connect or a check last succeeded, at all and on each port.
     worked_at: Instant,
     port_worked_at: BTreeMap<u16, Instant>,
+    check_passed_at: Instant,
+    /// The start of the scheduled check that has no result yet.
+    check_runs_since: Option<Instant>,
+    /// When each port last answered a client.
+    replied_at: BTreeMap<u16, Instant>,
     /// The first failed connect since `worked_at`, to any port. Alone it proves nothing.
     first_failed_at: Option<Instant>,
     failures: BTreeMap<Part, Failure>,
@@ -116,6 +127,7 @@ impl Evidence {
                 self.reported_dead.clone_from(servers);
                 self.reported_at = now;
             }
+            Event::SharedEvidence(evidence) => self.on_shared(evidence),
             Event::VipCheckFailing(since) => self.vip_check_fails_since = *since,
             Event::ClientConnect(connect) => self.on_connect(&cx.facts, connect),
             Event::Exchange(seen) => self.on_exchange(cx, health, seen),

@@ -1,6 +1,7 @@
 //! Tests of when a service counts as unavailable without a verdict.
 
 mod hangs;
+mod sharing;
 
 use super::*;
 use crate::control::availability::Availability;

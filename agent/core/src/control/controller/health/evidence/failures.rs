@@ -20,7 +20,7 @@ use std::time::Duration;
 /// A failed port is probed this long after the last attempt began. This is also the timeout.
 pub(super) const PROBE_AFTER: Duration = Duration::from_secs(1);
 /// A new owner has started its first checks and has the first reports within this time.
-const FIRST_RESULTS_WITHIN: Duration = Duration::from_secs(1);
+pub(super) const FIRST_RESULTS_WITHIN: Duration = Duration::from_secs(1);
 /// An older sign of a failure may have another cause, such as a port scan.
 pub(super) const RELATED_WITHIN: Duration = Duration::from_secs(10);
 
@@ -66,6 +66,7 @@ impl Evidence {
         let began = self.now.saturating_sub(result.took);
         if purpose == CheckPurpose::Scheduled && self.owner_since.is_some() {
             self.server(place.id).has_failed_check = !result.passed();
+            self.server(place.id).check_runs_since = None;
         }
         if !self.counts(place, began) {
             return;
@@ -73,6 +74,7 @@ impl Evidence {
         match purpose {
             CheckPurpose::Scheduled | CheckPurpose::Repeat if result.passed() => {
                 self.on_worked(place);
+                self.server(place.id).check_passed_at = self.now;
                 self.server(place.id).failures.remove(&Part::Check);
                 if Part::NodeCheck.effect(facts, place) == Effect::None {
                     self.server(place.id).edited_until = Instant::ZERO;
@@ -240,7 +242,7 @@ impl Evidence {
         }
     }
 
-    fn worked_at(&mut self, place: &Placement<'_>, port: u16) -> Instant {
+    pub(super) fn worked_at(&mut self, place: &Placement<'_>, port: u16) -> Instant {
         let worked_at = self.server(place.id).port_worked_at.get(&port);
         worked_at.copied().unwrap_or_default()
     }

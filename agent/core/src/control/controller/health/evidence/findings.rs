@@ -20,6 +20,7 @@ impl Evidence {
             self.judge_machines(cx, &mut found);
             self.judge_ports(cx, &mut found);
         }
+        self.add_shared_silences(cx, &mut found);
         for (&id, server) in &self.servers {
             if self.owner_since.is_some() && !server.unanswered.marks.is_empty() {
                 let place = placement::of(&cx.facts, id);

@@ -98,6 +98,16 @@ impl Unanswered {
         };
     }
 
+    /// Takes over a mark of an earlier owner.
+    pub fn continue_mark(&mut self, port: u16, mark: Range<Instant>) {
+        let known = self.marks.entry(port).or_insert(mark.clone());
+        // A mark from the event log has no requests, and so no times.
+        if known.is_empty() {
+            known.end = mark.end;
+        }
+        *known = known.start.min(mark.start)..known.end.max(mark.end);
+    }
+
     fn on_reply(&mut self, port: u16, at: Instant, history: &mut ReplyHistory) {
         if self.marks.get(&port).is_some_and(|mark| mark.start < at) {
             // The other ports have probably recovered too, and no client would try them.
@@ -177,7 +187,10 @@ impl Evidence {
             .entry(place.backend.name.clone())
             .or_default();
         let history = histories.entry(seen.port).or_default();
-        let unanswered = &mut self.servers.entry(place.id).or_default().unanswered;
+        let server = self.servers.entry(place.id).or_default();
+        let replied_at = server.replied_at.entry(seen.port).or_default();
+        *replied_at = seen.replied_at.max(*replied_at);
+        let unanswered = &mut server.unanswered;
         history.count(seen.prompt, false);
         unanswered.on_reply(seen.port, seen.replied_at, history);
         let counts_from = unanswered.counts_from.max(owner_since).max(self.runs_since);
@@ -296,7 +309,7 @@ impl Evidence {
     }
 
     /// Continues the announced marks, because a new owner cannot learn from hung servers that their
-    /// port usually replies. It avoids a server only after a failure of its own.
+    /// port usually replies. Unless it inherits more, it avoids a server only after a failure of its own.
     pub(super) fn adopt_hangs(&mut self, facts: &Facts) {
         let now = self.now;
         // After a short lapse of its lease, this node knows more than the event log.

@@ -1,6 +1,7 @@
 //! Says what the failure of a check or a port means for a server's clients.
 
 use crate::control::availability::port_of_subject;
+use crate::model::Source;
 use crate::model::check::{CheckKind, ProbeOrigin};
 use crate::state::Facts;
 use crate::state::events::condition::ConditionKind;
@@ -8,7 +9,7 @@ use crate::state::placement::{self, Placement};
 
 /// What has failed on a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Part {
+pub enum Part {
     /// This node's check, unless it failed to connect to a known port.
     Check,
     /// The check that the server's own agent runs.
@@ -26,7 +27,7 @@ pub(super) enum Effect {
 }
 
 impl Part {
-    pub fn effect(self, facts: &Facts, place: &Placement<'_>) -> Effect {
+    pub(super) fn effect(self, facts: &Facts, place: &Placement<'_>) -> Effect {
         // An override says that the check is wrong.
         let check = place
             .check()
@@ -53,6 +54,13 @@ impl Part {
             Effect::None
         }
     }
+}
+
+/// Whether the clients' connections take the path of this node's probes. Otherwise a firewall may
+/// block a probe for good.
+pub(super) fn is_probe_representative(facts: &Facts, place: &Placement<'_>) -> bool {
+    let frontends = facts.frontends_of(&place.backend.name);
+    place.backend.source != Source::ClientIp && !frontends.iter().any(|f| f.is_direct())
 }
 
 /// The server's TCP ports to which clients are forwarded, unless they open on demand.

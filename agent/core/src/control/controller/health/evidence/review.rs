@@ -1,16 +1,16 @@
 //! Keeps the evidence current: it follows the VIP, the routes and the agents' reports. A failed
 //! port is probed until it opens, so that no failure lasts merely because no client has tried again.
 
-use super::failures::{PROBE_AFTER, RELATED_WITHIN};
-use super::parts::{Effect, Part, announced_ports};
+use super::failures::{FIRST_RESULTS_WITHIN, PROBE_AFTER};
+use super::parts::{Effect, Part, announced_ports, is_probe_representative};
 use super::{Evidence, ServerHealth};
 use crate::base::id::ServerId;
 use crate::base::time::Instant;
 use crate::control::availability::{CRITICAL_AFTER, REPEAT_ABOVE, gets_clients};
 use crate::control::controller::context::Context;
 use crate::control::controller::{Action, CheckPurpose};
+use crate::model::AdminState;
 use crate::model::check::{Probe, ProbeOrigin};
-use crate::model::{AdminState, Source};
 use crate::routing::view::Routes;
 use crate::state::Facts;
 use crate::state::placement::{self, Placement};
@@ -44,15 +44,17 @@ impl Evidence {
         }
         if self.owner_since.is_none() {
             self.owner_since = Some(self.now);
+            self.serving.vacancy = self.previous_owner_until..self.now + FIRST_RESULTS_WITHIN;
             // Every closed port is a new failure for a new owner.
             before.clear();
             self.adopt_hangs(&cx.facts);
-            self.probe_earlier_failures(&cx.facts, actions);
             // Only the previous owner may know that these ports have ever worked.
             for (place, port) in announced_ports(&cx.facts) {
                 self.on_lost_port(&cx.facts, &place, port);
             }
         }
+        self.note_started_checks(actions);
+        self.inherit(cx, actions);
         let before: BTreeSet<_> = before.into_keys().collect();
         for (server, port) in &before ^ &self.closed.keys().copied().collect() {
             self.on_listener_changed(cx, server, port);
@@ -65,39 +67,29 @@ impl Evidence {
         }
     }
 
-    /// Tests the servers on which clients failed before a short lapse of the lease. Behind a
-    /// firewall, a check or a client would need several seconds to find that they still fail.
-    fn probe_earlier_failures(&self, facts: &Facts, actions: &mut Vec<Action>) {
-        if self
-            .vip_lost_at
-            .is_none_or(|at| self.now > at + RELATED_WITHIN)
-        {
-            return;
-        }
-        let failed = self
-            .servers
-            .iter()
-            .filter(|(id, server)| server.first_failed_at.is_some() && self.gets_clients(**id));
-        for (&server, _) in failed.take(REVIEWED_MAX) {
-            let place = placement::of(facts, server);
-            if let Some(probe) = place.and_then(|place| place.quick_probe(PROBE_AFTER)) {
-                let purpose = CheckPurpose::Port(probe.port);
-                actions.push(Action::Probe {
-                    server,
-                    probe,
-                    purpose,
-                });
+    fn note_started_checks(&mut self, actions: &[Action]) {
+        for action in actions {
+            if let Action::Probe {
+                server,
+                purpose: CheckPurpose::Scheduled,
+                ..
+            } = action
+            {
+                self.server(*server).check_runs_since = Some(self.now);
             }
         }
     }
 
     fn follow_other_owner(&mut self, cx: &Context<'_>) {
-        if self.owner_since.take().is_some() {
+        if self.owner_since.is_some() {
+            self.bequeath(cx);
+            self.owner_since = None;
             self.previous_owner_until = self.now;
             self.vip_lost_at = Some(self.now);
             for server in self.servers.values_mut() {
                 server.failures.clear();
                 server.has_failed_check = false;
+                server.check_runs_since = None;
             }
             for record in Arc::make_mut(&mut self.serving.servers).values_mut() {
                 record.forget_failures();
@@ -130,11 +122,8 @@ impl Evidence {
         // listeners. That must not end a failure that the status may already show.
         let failure = self.server(server).failures.get(&Part::Port(port)).copied();
         let has_lasted = failure.is_some_and(|f| self.now >= f.since + CRITICAL_AFTER);
-        // A firewall may block the probe for good, unless the clients' connections take its path.
-        let frontends = cx.facts.frontends_of(&place.backend.name);
-        let is_representative =
-            place.backend.source != Source::ClientIp && !frontends.iter().any(|f| f.is_direct());
-        let needs_probe = has_lasted && is_representative && self.gets_clients(server);
+        let needs_probe =
+            has_lasted && is_probe_representative(&cx.facts, &place) && self.gets_clients(server);
         if has_report && !needs_probe {
             self.on_open(&cx.facts, &place, port, self.now);
             self.publish(&cx.facts, &place, self.gets_clients(server));
@@ -149,6 +138,9 @@ impl Evidence {
                 reported.extend(&report.failing);
             }
         }
+        let has_first_reports = self
+            .owner_since
+            .is_some_and(|since| self.now >= since + FIRST_RESULTS_WITHIN);
         let failing = self.servers.iter().filter(|(_, s)| !s.failures.is_empty());
         let mut due = &reported | &failing.map(|(id, _)| *id).collect();
         due.retain(|id| Some(*id) >= self.next_reviewed && self.gets_clients(*id));
@@ -157,7 +149,7 @@ impl Evidence {
         for place in due.filter_map(|id| placement::of(facts, id)) {
             if reported.contains(&place.id) {
                 self.on_failed(facts, &place, Part::NodeCheck, self.now);
-            } else {
+            } else if has_first_reports {
                 self.server(place.id).failures.remove(&Part::NodeCheck);
             }
             // The configuration or an override may have changed.

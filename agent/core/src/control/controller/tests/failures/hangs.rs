@@ -9,7 +9,7 @@ const RESET: Outcome = Outcome::Unanswered(Duration::ZERO);
 
 impl Site {
     /// The servers have `avoid_hung`, and have answered this many requests promptly.
-    fn with_replies(count: usize) -> Site {
+    pub(super) fn with_replies(count: usize) -> Site {
         let mut site = Site::new(Source::default());
         let mut config = crate::model::ClusterConfig::clone(&site.0.c.facts().config);
         config.backends[0].avoid_hung = true;
@@ -20,7 +20,7 @@ impl Site {
         site
     }
 
-    fn exchange(&mut self, server: usize, client: u8, outcome: Outcome) {
+    pub(super) fn exchange(&mut self, server: usize, client: u8, outcome: Outcome) {
         self.run(100);
         let is_reply = !matches!(outcome, Outcome::Unanswered(_) | Outcome::OneWay);
         self.0.feed(Event::Exchange(Exchange {
@@ -34,7 +34,7 @@ impl Site {
     }
 
     /// The server resets one request of each client, 5 s apart.
-    fn fail(&mut self, server: usize, clients: &[u8]) {
+    pub(super) fn fail(&mut self, server: usize, clients: &[u8]) {
         for &client in clients {
             self.run(5000);
             self.exchange(server, client, RESET);
@@ -42,7 +42,7 @@ impl Site {
     }
 
     /// For each marked server, whether it is avoided.
-    fn marks(&mut self) -> [Option<bool>; 2] {
+    pub(super) fn marks(&mut self) -> [Option<bool>; 2] {
         self.run(300);
         let hangs = self.0.c.overlay().findings.hangs;
         SERVERS.map(|id| Some(hangs.get(&id)?.avoided_since.is_some()))
