@@ -151,7 +151,7 @@ impl LogBinder {
                     }
                     result = consensus.propose(stamped) => matches!(result, Ok(Ok(_))),
                 };
-                if committed || consensus.has_storage_failed() || !owns_vip().await {
+                if committed || !owns_vip().await {
                     fails_since = None;
                     if !committed && consensus.carry_over().former_owner.is_finishing() {
                         // A merged refresh could undo a move that the next owner has made.
@@ -159,7 +159,8 @@ impl LogBinder {
                         consensus.bind_locally(&Vec::from_iter(new.cloned()));
                     }
                 } else {
-                    if clock.now() < *fails_since.get_or_insert(clock.now()) + RETRY_FOR {
+                    let retry_until = *fails_since.get_or_insert(clock.now()) + RETRY_FOR;
+                    if clock.now() < retry_until && !consensus.has_storage_failed() {
                         // A pending refresh would keep its client from moving, so it is not repeated.
                         let repeated = batch.extract_if(.., |(_, entry)| !entry.is_refresh());
                         self.lock().queue.extend(repeated.map(|(key, _)| key));

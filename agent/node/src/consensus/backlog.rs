@@ -9,11 +9,15 @@
 //! The leader routes by the sticky sessions as soon as it has received them. The survivor waits
 //! for that before it reports its release of the VIP, so that clients keep their servers. It
 //! keeps its copy of a sticky session until its own replicated table has it.
+//!
+//! An owner on a full disk has a backlog too. Every other server gets a copy of such sticky sessions,
+//! and treats it as its own backlog, so they outlast the owner's restart or failure.
 
 use super::Consensus;
 use super::types::Runtime;
 use crate::environment::{Call, CallTarget};
 use crate::publisher::Publisher;
+use futures_util::future::join_all;
 use ha_core::base::id::NodeId;
 use ha_core::base::sync::lock;
 use ha_core::base::units::{millis, span};
@@ -29,7 +33,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::sync::{Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 /// The kind of the event that records a period of serving without quorum.
 const EVENT_KIND: &str = "survivor";
@@ -52,11 +56,14 @@ pub(crate) struct Backlog {
     data: Mutex<Data>,
     progress: watch::Sender<Progress>,
     view: OnceLock<Publisher>,
+    has_unshared: Notify,
 }
 
 #[derive(Default)]
 struct Data {
     bindings: LocalBindings,
+    /// This node's own decisions, until they have been sent to the other servers.
+    unshared: LocalBindings,
     /// The events and failover reports to record, oldest first.
     episodes: VecDeque<Command>,
 }
@@ -131,8 +138,11 @@ impl<R: Runtime> Consensus<R> {
     pub(crate) fn bind_locally(&self, batch: &[(StickKey, StickEntry)]) {
         let (applied, now) = (self.read(), self.env.clock.expiry_time());
         let max = applied.facts.config.bindings_max;
-        self.backlog
-            .update(|data| data.bindings.bind(batch, &applied.stick, max, now));
+        self.backlog.update(|data| {
+            data.bindings.bind(batch, &applied.stick, max, now);
+            data.unshared.bind(batch, &applied.stick, max, now);
+        });
+        self.backlog.has_unshared.notify_one();
     }
 
     /// Queues the report for the leader. A leader that fails may lose it.
@@ -202,6 +212,23 @@ impl<R: Runtime> Consensus<R> {
             biased;
             () = self.note_episodes(survivor.clone()) => {}
             () = self.follow_leaders(survivor) => {}
+            () = self.share_bindings() => {}
+        }
+    }
+
+    /// Sends each of this node's uncommitted sticky sessions once to every other server. A server that
+    /// misses one gets it from the backlog if it becomes the leader.
+    async fn share_bindings(&self) {
+        loop {
+            let batch = Vec::from_iter(self.backlog.lock().unshared.unsent().take(BATCH_MAX));
+            if batch.is_empty() {
+                self.backlog.has_unshared.notified().await;
+                continue;
+            }
+            self.backlog.lock().unshared.forget(&batch);
+            let command = Command::MergeBindings(batch);
+            let servers = self.other_servers().into_iter();
+            join_all(servers.map(|node| self.submit(node, &command))).await;
         }
     }
 
@@ -276,18 +303,18 @@ impl<R: Runtime> Consensus<R> {
         self.backlog.update(|data| data.bindings.resend());
     }
 
-    /// Commits the command, or passes it to the leader. `None`: try again.
-    async fn submit(&self, leader: NodeId, command: &Command) -> Option<()> {
+    /// Commits the command, or passes it to another node. `None`: try again.
+    async fn submit(&self, node: NodeId, command: &Command) -> Option<()> {
         if self.is_recorded(command) {
             return Some(());
         }
         let stamped = command.clone().stamp(self.env.clock.expiry_time(), "");
-        if leader == self.me {
+        if node == self.me {
             return self.propose(stamped).await.ok().map(drop);
         }
         let to = CallTarget {
-            node: leader,
-            at: self.address_of(leader)?,
+            node,
+            at: self.address_of(node)?,
         };
         let body = ha_format::encode(self.versions.writes(), &stamped).ok()?;
         let reply = self.env.peers.call(to, Call::Merge, body, CALL_TIMEOUT);

@@ -23,7 +23,7 @@ pub(super) struct Affinity {
     /// How each device last left each node.
     departures: BTreeMap<(usize, usize), Departure>,
     /// The devices whose present sticky session began with a full disk, or in the rest of a lease
-    /// without quorum.
+    /// without quorum, while another node could not take a copy.
     unstored: BTreeSet<usize>,
     /// The session behind the newest sticky session in the log.
     last_stored: Option<Route>,
@@ -105,7 +105,7 @@ pub(super) fn on_session(site: &Site, route: Route, accepted_at: u64) {
             }
             if judge::has_quorum(site) {
                 site.with(|m| m.affinity.last_stored = Some(route));
-            } else {
+            } else if !is_copied(site, route.owner) {
                 site.with(|m| m.affinity.unstored.insert(route.device));
             }
         }
@@ -117,12 +117,18 @@ pub(super) fn on_session(site: &Site, route: Route, accepted_at: u64) {
     let expires_soon = site.setup.expire(route.backend) <= 120_000;
     let is_disk_full = site.with(|m| m.judge.disk_full_at >= Some(now() - SEEN_WITHIN))
         || site.machine(route.owner, |m| m.has(Trouble::FullDisk));
-    if (is_new || expires_soon) && is_disk_full {
+    if (is_new || expires_soon) && is_disk_full && !is_copied(site, route.owner) {
         site.with(|m| m.affinity.unstored.insert(route.device));
     }
     if site.setup.warmup(route.backend) > 0 {
         check_warm_up(site, route, is_new, is_move_lost);
     }
+}
+
+/// Whether every other agent gets the sticky sessions that `owner` cannot store.
+fn is_copied(site: &Site, owner: usize) -> bool {
+    let mut others = site.nodes().filter(|node| *node != owner);
+    others.all(|node| site.universe.is_started(node) && site.reaches(owner, node))
 }
 
 fn excuse_for_move(site: &Site, to: Route) -> Option<Excuse> {
