@@ -4,7 +4,7 @@ use crate::actions::hooks;
 use crate::admin::sessions::SessionService;
 use crate::audit::log::AuditLog;
 use crate::audit::{self, AuditService};
-use crate::backup::{self, BackupStatus};
+use crate::backup::{self, BackupStatus, Backups};
 use crate::closed_ports::ClosedPorts;
 use crate::conditions::{self, ConditionWatch};
 use crate::config::ConfigService;
@@ -44,6 +44,7 @@ pub struct Api {
     pub tickles: Arc<Tickles>,
     pub web_access: Arc<WebAccess>,
     pub(crate) audit: AuditService,
+    pub(crate) backups: Arc<Backups>,
     pub(crate) outage_history: Arc<OutageHistory>,
     pub(crate) config: ConfigService,
     pub(crate) counters: Arc<CounterService>,
@@ -55,7 +56,7 @@ pub struct Api {
     pub(crate) stats: StatsService,
     pub(crate) status: Arc<StatusService>,
     certificates: Arc<CertificateMonitor>,
-    condition_watch: Arc<ConditionWatch>,
+    pub(crate) condition_watch: Arc<ConditionWatch>,
     data_dir: PathBuf,
 }
 
@@ -66,15 +67,25 @@ impl Api {
         let (searches, observations) =
             (Arc::<WorkQueue>::default(), Arc::<Observations>::default());
         let counters = Arc::new(CounterService::new(cx.clone(), observations.clone()));
-        let condition_watch = Arc::new(ConditionWatch::new(cx.clone(), data_dir));
+        let condition_watch = Arc::new(ConditionWatch::new(
+            cx.clone(),
+            observations.clone(),
+            data_dir,
+        ));
         let notify = Arc::new(Notifications::new(cx.clone(), condition_watch.clone()));
         let certificates = Arc::new(CertificateMonitor::new(cx.clone()));
         let tickles = Arc::new(Tickles::new(cx.clone()));
         let web_access = Arc::new(WebAccess::new(cx.clone()));
         let node_checks = Arc::new(NodeChecks::new(cx.clone()));
-        let outage_history = Arc::new(OutageHistory::new(cx.clone(), counters.clone(), data_dir));
+        let outage_history = Arc::new(OutageHistory::new(
+            cx.clone(),
+            counters.clone(),
+            condition_watch.clone(),
+            data_dir,
+        ));
         Arc::new(Api {
             audit: AuditService::new(cx.clone(), Arc::new(AuditLog::of(data_dir))),
+            backups: Arc::new(Backups::new(cx.clone(), outage_history.clone())),
             closed_ports: Arc::new(ClosedPorts::new(cx.clone())),
             drills: Drills::new(cx.clone()),
             config: ConfigService::new(cx.clone(), node_checks.clone()),
@@ -85,6 +96,7 @@ impl Api {
                 counters.clone(),
                 observations,
                 outage_history.clone(),
+                condition_watch.clone(),
                 tickles.clone(),
             )),
             journal: Arc::new(JournalService::new(cx.clone(), journal.clone(), searches)),
@@ -148,7 +160,7 @@ impl Api {
         let backups = backups.unwrap_or_else(|| BackupConfig::default_in(&self.data_dir));
         self.spawn(
             "backup",
-            backup::write_scheduled_backups(cx(), backups, status),
+            backup::write_scheduled_backups(self.backups.clone(), backups, status),
         );
         self.spawn("drills", drill::clean_up_abandoned_drills(cx()));
         self.spawn("rebalance", crate::rebalance::run_rebalancer(cx()));

@@ -2,6 +2,7 @@
 
 use crate::context::{Context, Destination};
 use crate::error::RequestError;
+use crate::outage_history::OutageHistory;
 use crate::trust::secrets::open_secret;
 use crate::work_queue::WorkQueue;
 use ha_config::BackupConfig;
@@ -29,24 +30,53 @@ const EVERY: Duration = Duration::from_secs(2);
 /// Delay after a failed backup.
 const AGAIN: Duration = Duration::from_secs(10);
 
-pub(crate) async fn backup(
-    cx: &Context,
-    r: pb::BackupRequest,
-    to: Destination,
-) -> Result<pb::BackupReply, RequestError> {
-    // Audit first: a backup allows signing any certificate.
-    let kind = "trust".to_owned();
-    let text = BACKUP_CREATED.to_owned();
-    cx.submit(
-        to,
-        cx.env.clock.wall(),
-        &r.by,
-        None,
-        Command::Note { kind, text },
-    )
-    .await?;
-    let (content, cluster) = backup_content(cx)?;
-    Ok(pb::BackupReply { content, cluster })
+pub(crate) struct Backups {
+    cx: Arc<Context>,
+    history: Arc<OutageHistory>,
+}
+
+impl Backups {
+    pub(crate) const fn new(cx: Arc<Context>, history: Arc<OutageHistory>) -> Self {
+        Backups { cx, history }
+    }
+
+    pub(crate) async fn backup(
+        &self,
+        r: pb::BackupRequest,
+        to: Destination,
+    ) -> Result<pb::BackupReply, RequestError> {
+        // Audit first: a backup allows signing any certificate.
+        let note = Command::Note {
+            kind: "trust".to_owned(),
+            text: BACKUP_CREATED.to_owned(),
+        };
+        let now = self.cx.env.clock.wall();
+        self.cx.submit(to, now, &r.by, None, note).await?;
+        let (content, cluster) = self.content().await?;
+        Ok(pb::BackupReply { content, cluster })
+    }
+
+    /// Returns an unencrypted backup of the current state, and the cluster's name.
+    async fn content(&self) -> Result<(Vec<u8>, String), RequestError> {
+        let cx = &self.cx;
+        let made = cx.env.clock.wall();
+        let mut facts = self.history.for_backup(made).await?;
+        Arc::make_mut(&mut facts.trust).clear_sessions();
+        // Like the connection history, these addresses stay out of a backup.
+        Arc::make_mut(&mut facts.cut_jobs).forget_clients(|_| true);
+        let backup = Backup {
+            made,
+            version: cx.member.version.clone(),
+            failover_timeout_ms: millis(cx.consensus.grant_length()),
+            seal: cx.trust.live().keyring.seal.0,
+            facts,
+            bindings: StickIndex::default(),
+        };
+        let content = backup
+            .to_bytes()
+            .map_err(|e| RequestError::internal(e.to_string()))?;
+        Ok((content, backup.facts.config.name.clone()))
+    }
 }
 
 /// Encrypts a backup for the web UI. A key derivation takes 64 MiB, so one runs at a time.
@@ -56,26 +86,6 @@ pub(crate) async fn encrypt(passphrase: String, content: Vec<u8>) -> Result<Vec<
     let work = move || passphrase::encrypt(&passphrase, &content);
     let (file, _) = QUEUE.run(QUEUE.reserve(true)?, work).await?;
     file.map_err(|error| RequestError::internal(error.to_string()))
-}
-
-/// Returns an unencrypted backup of the current state, and the cluster's name.
-fn backup_content(cx: &Context) -> Result<(Vec<u8>, String), RequestError> {
-    let mut facts = Facts::clone(&cx.consensus.facts());
-    Arc::make_mut(&mut facts.trust).clear_sessions();
-    // Like the connection history, these addresses stay out of a backup.
-    Arc::make_mut(&mut facts.cut_jobs).forget_clients(|_| true);
-    let backup = Backup {
-        made: cx.env.clock.wall(),
-        version: cx.member.version.clone(),
-        failover_timeout_ms: millis(cx.consensus.grant_length()),
-        seal: cx.trust.live().keyring.seal.0,
-        facts,
-        bindings: StickIndex::default(),
-    };
-    let content = backup
-        .to_bytes()
-        .map_err(|e| RequestError::internal(e.to_string()))?;
-    Ok((content, backup.facts.config.name.clone()))
 }
 
 /// The warning about this node's backups, or an empty string.
@@ -95,10 +105,11 @@ impl BackupStatus {
 
 /// Writes backups on the schedule in `agent.toml`, or else on the cluster's.
 pub(crate) async fn write_scheduled_backups(
-    cx: Arc<Context>,
+    backups: Arc<Backups>,
     config: BackupConfig,
     news: BackupStatus,
 ) {
+    let cx = &backups.cx;
     let clock = &cx.env.clock;
     let mut last_secret = None;
     loop {
@@ -120,7 +131,7 @@ pub(crate) async fn write_scheduled_backups(
         let secret = secret_set_at(&cx.consensus.facts(), &schedule);
         let last_secret = last_secret.get_or_insert(secret);
         if schedule.is_due(newest, now) || *last_secret != secret {
-            match write(&cx, &config, schedule.clone(), now).await {
+            match write(&backups, &config, schedule.clone(), now).await {
                 Ok(()) => {
                     newest = Some(now);
                     *last_secret = secret;
@@ -158,13 +169,13 @@ fn newest(config: &BackupConfig) -> io::Result<Option<Timestamp>> {
 }
 
 async fn write(
-    cx: &Context,
+    backups: &Backups,
     config: &BackupConfig,
     schedule: BackupSchedule,
     now: Timestamp,
 ) -> Result<(), String> {
-    let passphrase = open_secret(cx, &schedule.secret)?;
-    let (content, cluster) = backup_content(cx).map_err(|e| e.text)?;
+    let passphrase = open_secret(&backups.cx, &schedule.secret)?;
+    let (content, cluster) = backups.content().await.map_err(|e| e.text)?;
     let config = config.clone();
     let writing = tokio::task::spawn_blocking(move || {
         let locked = passphrase::encrypt(&passphrase, &content).map_err(|e| e.to_string())?;

@@ -4,17 +4,24 @@
 use crate::context::Context;
 use crate::context::quorum::ControllerStatus;
 use crate::cross_checks::cross_check_conditions;
+use crate::observations::Observations;
 use ha_core::base::id::NodeId;
 use ha_core::base::sync::lock;
 use ha_core::base::time::{Instant, Timestamp};
 use ha_core::control::conditions::{
-    Change, Condition, ConditionKind, Situation, Tracker, Viewpoint, log, node_conditions,
+    Change, Condition, ConditionKind, Devices, STEP_EVERY, Sign, Situation, Tracker, Viewpoint,
+    log, node_conditions,
 };
 use ha_core::control::controller::{Controller, RaftRole};
+use ha_core::control::failover_report::ClockReading;
+use ha_core::control::failover_report::recorder::Observation;
 use ha_core::model::Severity;
 use ha_core::state::Facts;
 use ha_core::state::events::typed::TypedEvent;
+use ha_core::state::faults::{Fault, Faults};
 use ha_core::state::overlay::Overlay;
+use ha_core::state::stick::StickTable;
+use ha_proto::control as pb;
 use std::collections::BTreeSet;
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -22,7 +29,6 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-const EVERY: Duration = Duration::from_secs(1);
 /// How long one round waits for its notes to be committed. The next round repeats the rest.
 const RECORD_WITHIN: Duration = Duration::from_secs(3);
 /// Holds the start of an announced loss of quorum, so that its end is sent after a restart too.
@@ -36,14 +42,19 @@ const MARKER_SIZE: usize = 4096;
 pub(crate) struct ConditionWatch {
     cx: Arc<Context>,
     tracker: Mutex<Tracker>,
+    observations: Arc<Observations>,
+    /// The sticky sessions at the previous round. Devices leave a server as soon as it fails.
+    earlier_stick: Mutex<Option<StickTable>>,
     data_dir: PathBuf,
 }
 
 impl ConditionWatch {
-    pub(crate) fn new(cx: Arc<Context>, data_dir: &Path) -> Self {
+    pub(crate) fn new(cx: Arc<Context>, observations: Arc<Observations>, data_dir: &Path) -> Self {
         let timeout = cx.consensus.grant_length();
         ConditionWatch {
             tracker: Mutex::new(Tracker::new(&cx.member.name, timeout, cx.env.clock.now())),
+            observations,
+            earlier_stick: Mutex::default(),
             data_dir: data_dir.to_owned(),
             cx,
         }
@@ -56,11 +67,20 @@ impl ConditionWatch {
         facts: &Facts,
         snapshot: &ControllerStatus,
     ) -> Vec<Condition> {
-        let mut found = self.observe_service(now, facts, snapshot).await;
+        self.observe_with_signs(now, facts, snapshot).await.0
+    }
+
+    async fn observe_with_signs(
+        &self,
+        now: Instant,
+        facts: &Facts,
+        snapshot: &ControllerStatus,
+    ) -> (Vec<Condition>, Vec<Sign>) {
+        let (mut found, signs) = self.observe_service(now, facts, snapshot).await;
         let stale = (&snapshot.fenced, &snapshot.has_lost_its_log);
         found.extend(node_conditions(facts, stale, &snapshot.reports));
         found.extend(cross_check_conditions(facts, snapshot));
-        found
+        (found, signs)
     }
 
     /// A follower with quorum lacks the members' reports, and finds only what it sees as a survivor.
@@ -69,11 +89,11 @@ impl ConditionWatch {
         now: Instant,
         facts: &Facts,
         snapshot: &ControllerStatus,
-    ) -> Vec<Condition> {
+    ) -> (Vec<Condition>, Vec<Sign>) {
         let cx = &self.cx;
         let follows = snapshot.raft.role != RaftRole::Leader && !snapshot.quorum_lost;
         if follows && snapshot.contact.serves_since.is_none() {
-            return Vec::new();
+            return Default::default();
         }
         let read = |c: &Controller| {
             (
@@ -86,7 +106,7 @@ impl ConditionWatch {
         let (probe, awaited_to_stop, links, spares) = cx.driver.ask(read).await.unwrap_or_default();
         let situation = Situation {
             me: cx.member.id,
-            wall: cx.env.clock.wall(),
+            wall: self.now().wall_at(now),
             facts,
             overlay: &snapshot.overlay,
             routes: &snapshot.routes,
@@ -102,14 +122,17 @@ impl ConditionWatch {
             reports: &snapshot.reports,
             tolerance: snapshot.fault_tolerance.as_ref(),
         };
-        if follows {
-            return situation.of_survivor();
-        }
-        if snapshot.quorum_lost {
+        let mut signs = situation.onsets();
+        let found = if follows {
+            situation.of_survivor()
+        } else if snapshot.quorum_lost {
+            signs.extend(situation.missing_nodes());
             let loss = cx.describe_quorum_loss(now, &snapshot.contact);
-            return situation.without_quorum(&cx.member.name, &loss.message);
-        }
-        situation.conditions()
+            situation.without_quorum(&cx.member.name, &loss.message)
+        } else {
+            situation.conditions()
+        };
+        (found, signs)
     }
 
     /// When this node first observed a current condition.
@@ -117,13 +140,78 @@ impl ConditionWatch {
         lock(&self.tracker).since(condition)
     }
 
+    /// When the fault behind each current condition began.
+    pub(crate) fn starts(&self, conditions: &[Condition], facts: &Facts) -> Vec<Option<Timestamp>> {
+        let tracker = lock(&self.tracker);
+        let known = tracker.faults(facts);
+        Vec::from_iter(
+            conditions
+                .iter()
+                .map(|c| tracker.start_of(c, facts, &known)),
+        )
+    }
+
+    /// The record of faults, with those that only this node knows.
+    pub(crate) fn faults(&self, facts: &Facts) -> Arc<Faults> {
+        lock(&self.tracker).faults(facts)
+    }
+
+    pub(crate) fn unrecorded(&self, facts: &Facts) -> Vec<Fault> {
+        lock(&self.tracker).unrecorded(facts)
+    }
+
+    pub(crate) fn on_recorded(&self, reports: &[Fault]) {
+        lock(&self.tracker).on_recorded(reports);
+    }
+
+    pub(crate) fn on_seen(&self, seen: Observation) {
+        lock(&self.tracker).on_seen(self.now(), &self.cx.consensus.facts(), seen);
+    }
+
+    fn now(&self) -> ClockReading {
+        ClockReading {
+            boot: self.cx.env.clock.now(),
+            wall: self.cx.env.clock.wall(),
+        }
+    }
+
+    /// Only a node itself sees the first failed check of its application.
+    fn failed_applications(&self, facts: &Facts, conditions: &[Condition]) -> Vec<Sign> {
+        let is_ineligible = |c: &&Condition| c.kind == ConditionKind::NodeIneligible;
+        let clocks = self.now();
+        let mut signs = Vec::new();
+        for condition in conditions.iter().filter(is_ineligible) {
+            let accounts = self.observations.accounts(self.cx.member.id).into_iter();
+            let mut accounts = accounts.map(|(account, _)| account);
+            let own = accounts.find(|own| facts.node_name(own.node) == condition.subject);
+            if let Some(at) = own.and_then(|own| own.application_failed_at()) {
+                let subject = condition.subject.clone();
+                signs.push(Sign::Onset(condition.kind, subject, clocks.wall_at(at)));
+            }
+        }
+        signs
+    }
+
+    async fn count_devices(&self, facts: &Facts) {
+        let stick = self.cx.consensus.read().stick;
+        let earlier = lock(&self.earlier_stick).replace(stick.clone());
+        if !lock(&self.tracker).needs_devices() {
+            return;
+        }
+        let now = self.cx.env.clock.expiry_time();
+        let count = move || Devices::count(&earlier.unwrap_or(stick), now);
+        if let Ok(devices) = tokio::task::spawn_blocking(count).await {
+            lock(&self.tracker).on_devices(facts, &devices);
+        }
+    }
+
     /// The text of a current condition, with its cause and the next step.
     pub(crate) fn text(&self, kind: ConditionKind, subject: &str) -> Option<String> {
         lock(&self.tracker).text(kind, subject).map(str::to_owned)
     }
 
-    pub(crate) fn awaits_condition(&self) -> bool {
-        lock(&self.tracker).awaits_condition()
+    pub(crate) fn awaits_condition(&self, facts: &Facts) -> bool {
+        lock(&self.tracker).awaits_condition(facts)
     }
 
     pub(crate) fn lost_nodes(&self, facts: &Facts) -> BTreeSet<NodeId> {
@@ -151,7 +239,10 @@ impl ConditionWatch {
             (Vec::new(), Viewpoint::Stale)
         } else if observes {
             let snapshot = cx.controller_status(now).await.ok()?;
-            let found = self.observe(now, &facts, &snapshot).await;
+            let (found, mut signs) = self.observe_with_signs(now, &facts, &snapshot).await;
+            signs.extend(self.failed_applications(&facts, &found));
+            let wall = self.now().wall_at(now);
+            lock(&self.tracker).on_signs(ClockReading { boot: now, wall }, &facts, signs);
             // A leader that has stepped down meanwhile finds nothing, and must end no condition.
             let has_changed = standing.leads != (snapshot.raft.role == RaftRole::Leader)
                 || standing.has_lost_quorum != snapshot.quorum_lost;
@@ -165,8 +256,14 @@ impl ConditionWatch {
             (Vec::new(), standing.viewpoint)
         };
         lock(&self.tracker).set_failover_timeout(cx.consensus.grant_length());
-        let changes =
-            lock(&self.tracker).step((now, cx.env.clock.wall()), &facts, viewpoint, conditions);
+        // The observation may have waited for other nodes.
+        let wall = self.now().wall_at(now);
+        let changes = lock(&self.tracker).step((now, wall), &facts, viewpoint, conditions);
+        if observes {
+            self.count_devices(&facts).await;
+        } else {
+            lock(&self.earlier_stick).take();
+        }
         if lock(&self.tracker).needs_survey(now, &facts) {
             let result = cx.env.addresses.survey(Vec::new()).await;
             lock(&self.tracker).on_survey(now, result);
@@ -187,7 +284,7 @@ impl ConditionWatch {
             let path = self.data_dir.join(name);
             let saved = tokio::task::spawn_blocking(move || write_marker(&path, &text));
             // A hanging disk must not stop the observation.
-            if let Ok(Ok(Err(error))) = tokio::time::timeout(EVERY / 2, saved).await {
+            if let Ok(Ok(Err(error))) = tokio::time::timeout(STEP_EVERY / 2, saved).await {
                 tracing::warn!(%error, file = %self.data_dir.join(name).display(), "cannot update the record of open alerts");
             }
         }
@@ -200,6 +297,29 @@ impl ConditionWatch {
         }
         let outages = read(OUTAGES_MARKER);
         lock(&self.tracker).resume_raised(&outages);
+    }
+}
+
+/// A fault as the API shows it. An open one lasts until `now`.
+pub(crate) fn describe_fault(fault: &Fault, now: Timestamp) -> pb::Fault {
+    pb::Fault {
+        kind: fault.kind.word().to_owned(),
+        subject: fault.subject.clone(),
+        severity: fault.severity.word().to_owned(),
+        machine: fault.machine.clone(),
+        backend: fault.backend.clone(),
+        start_ms: fault.start.0,
+        end_ms: fault.end.unwrap_or(now).max(fault.start).0,
+        is_ongoing: fault.end.is_none(),
+        is_planned: fault.is_planned,
+        is_drill: fault.is_drill,
+        cause: if fault.is_of_server() {
+            format!("{} on {}.", fault.cause, fault.machine)
+        } else {
+            format!("{}.", fault.cause)
+        },
+        devices: fault.devices,
+        jobs_cut: fault.jobs_cut,
     }
 }
 
@@ -236,7 +356,7 @@ pub(crate) async fn watch_conditions(
     let mut caught_up = pin!(cx.consensus.caught_up());
     let mut logged_overlay = Overlay::default();
     loop {
-        let mut rest = cx.env.clock.rest(EVERY);
+        let mut rest = cx.env.clock.rest(STEP_EVERY);
         loop {
             tokio::select! {
                 biased;

@@ -1,5 +1,6 @@
 //! Streams the cluster's event log and describes its events.
 
+use crate::conditions::{ConditionWatch, describe_fault};
 use crate::config::{active_when_applied, compared};
 use crate::context::Context;
 use crate::context::quorum::QuorumLoss;
@@ -13,6 +14,7 @@ use ha_core::model::{ClusterConfig, diff};
 use ha_core::state::events::label::label;
 use ha_core::state::events::rating::rated;
 use ha_core::state::events::{EventKind, EventRecord, TEXT_MAX, Wording};
+use ha_core::state::faults::{Fault, Faults};
 use ha_core::state::trust::Access;
 use ha_core::state::{Facts, placement};
 use ha_node_transport::listener::ClientCredential;
@@ -36,6 +38,7 @@ pub(crate) type EventStream =
 /// Streams the matching events and, with `follow`, new ones until the caller disconnects.
 pub(crate) fn events(
     cx: Arc<Context>,
+    conditions: Arc<ConditionWatch>,
     shows: ClientCredential,
     r: pb::EventsRequest,
 ) -> EventStream {
@@ -79,13 +82,14 @@ pub(crate) fn events(
             }
             (seq, first) = (log.last_seq(), false);
             // A rating reads the whole log, so a poll without news skips it.
-            let severities: BTreeMap<u64, &str> = match found.is_empty() {
-                true => BTreeMap::new(),
-                false => rated(&facts)
-                    .map(|r| (r.event.seq, r.severity.word()))
-                    .collect(),
+            let ratings = if found.is_empty() {
+                BTreeMap::new()
+            } else {
+                ratings(&facts, &conditions.faults(&facts))
             };
+            let now = cx.env.clock.wall();
             for (e, text) in found {
+                let (severity, fault) = ratings.get(&e.seq).cloned().unwrap_or_default();
                 let record = pb::EventRecord {
                     seq: e.seq,
                     at_ms: e.at.0,
@@ -94,11 +98,8 @@ pub(crate) fn events(
                     transition: transition(&e.what),
                     headline: headline(&facts, &e.what).unwrap_or_default(),
                     display_text: display_text(&names, &e.what).unwrap_or_default(),
-                    severity: severities
-                        .get(&e.seq)
-                        .copied()
-                        .unwrap_or_default()
-                        .to_owned(),
+                    severity: severity.to_owned(),
+                    fault: fault.map(|fault| describe_fault(&fault, now)),
                     by: e.by,
                     may_be_old: None,
                 };
@@ -114,6 +115,24 @@ pub(crate) fn events(
     };
     tasks.spawn("events", Box::pin(task));
     Box::pin(ReceiverStream::new(receive))
+}
+
+/// Each event's severity, and the fault that it begins or ends.
+fn ratings(facts: &Facts, faults: &Faults) -> BTreeMap<u64, (&'static str, Option<Fault>)> {
+    let mut ratings = BTreeMap::new();
+    // An end can follow its fault by any time, so it belongs to the fault of its beginning.
+    let mut open = BTreeMap::new();
+    for rated in rated(facts) {
+        let mut fault = None;
+        if let Some(change) = rated.change.filter(|change| change.has_ended) {
+            fault = open.remove(&change.key());
+        } else if let Some(change) = rated.change {
+            fault = faults.announced_at(change.kind, change.subject, rated.event.at);
+            open.extend(fault.map(|fault| (change.key(), fault)));
+        }
+        ratings.insert(rated.event.seq, (rated.severity.word(), fault.cloned()));
+    }
+    ratings
 }
 
 /// Searches an event's kind, label, actor, display names and audit wording.

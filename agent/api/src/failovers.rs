@@ -1,6 +1,7 @@
 //! Failover reports. The leader completes one a few seconds after the event, when the members have
 //! sent their observations, and again when a missing member returns.
 
+use crate::conditions::ConditionWatch;
 use crate::context::{Context, internal_command};
 use crate::counters::CounterService;
 use crate::error::RequestError;
@@ -17,7 +18,7 @@ use ha_core::control::failover_report::recorder::{
     OBSERVATION_RETENTION, Observation, ObservationKind, PROBE_TIMEOUT,
 };
 use ha_core::control::failover_report::{
-    ClockReading, OwnerChange, ServerLoss, Takeovers, concerns_takeover, missed_since, moved,
+    ClockReading, OwnerChange, ServerLoss, Takeovers, concerns_takeover, moved,
 };
 use ha_core::control::survivor::SegmentTiming;
 use ha_core::model::check::{CheckKind, CheckStatus, Probe};
@@ -52,6 +53,7 @@ pub(crate) struct Failovers {
     counters: Arc<CounterService>,
     observations: Arc<Observations>,
     history: Arc<OutageHistory>,
+    conditions: Arc<ConditionWatch>,
     tickles: Arc<Tickles>,
     takeovers: Mutex<Takeovers>,
 }
@@ -62,6 +64,7 @@ impl Failovers {
         counters: Arc<CounterService>,
         observations: Arc<Observations>,
         history: Arc<OutageHistory>,
+        conditions: Arc<ConditionWatch>,
         tickles: Arc<Tickles>,
     ) -> Self {
         Failovers {
@@ -70,6 +73,7 @@ impl Failovers {
             counters,
             observations,
             history,
+            conditions,
             tickles,
         }
     }
@@ -299,11 +303,16 @@ impl Failovers {
         let health = facts.health.iter();
         let lost = health.filter(|(_, h)| !h.up && with_it(h.since));
         let lost: BTreeSet<ServerId> = lost.map(|(id, _)| *id).collect();
-        let accounts = self.observations.accounts(self.cx.member.id);
-        let own = accounts.into_iter().next().map(|(own, _)| own);
-        let own = own.unwrap_or_default();
-        let since = missed_since(facts, &own, &lost, report.at, now);
-        let before = self.observations.snapshot_before(since);
+        let loss = ServerLoss {
+            facts,
+            me: self.cx.member.id,
+            names,
+            at: report.at,
+            faults: &self.conditions.faults(facts),
+            sessions: None,
+            moved: None,
+        };
+        let before = self.observations.snapshot_before(loss.missed_since());
         let count = |sessions: &BTreeMap<ServerId, u32>| -> u32 {
             lost.iter().filter_map(|id| sessions.get(id)).sum()
         };
@@ -318,13 +327,9 @@ impl Failovers {
             tokio::task::spawn_blocking(move || Some(moved(&before?.stick, &after, &lost, wall)));
         let moved = counting.await.ok().flatten();
         ServerLoss {
-            facts,
-            me: self.cx.member.id,
-            names,
-            at: report.at,
-            own: &own,
             sessions,
             moved,
+            ..loss
         }
         .timeline(now)
     }
@@ -433,6 +438,7 @@ pub(crate) async fn record_failovers(service: Arc<Failovers>) {
     let noting = async {
         while let Some(observation) = observed.recv().await {
             service.history.on_seen(observation);
+            service.conditions.on_seen(observation);
             service.follow_takeovers(service.split_off_passed_sessions(observation));
             if observations.record(cx.env.clock.now(), observation) {
                 let prober = Box::pin(probe_vip(service.clone()));

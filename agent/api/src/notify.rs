@@ -85,8 +85,9 @@ impl Notifications {
             me: self.cx.member.id,
             leads: self.cx.is_leader(),
             facts: &facts,
+            faults: &self.condition_watch.faults(&facts),
             lost: &self.condition_watch.lost_nodes(&facts),
-            awaits_condition: self.condition_watch.awaits_condition(),
+            awaits_condition: self.condition_watch.awaits_condition(&facts),
             minute: &|zone: &str| minute_of_day(zone, wall),
         };
         f(&mut lock(&self.notifier), &moment)

@@ -1,22 +1,25 @@
-//! Records the outage history, and answers `Outages`.
+//! Records the outage history and the faults, and answers `Outages`.
 //!
 //! Sampling never waits for the delivery, which can hang on a disk or on the leader.
 
-mod failures;
+mod causes;
 mod reply;
 mod saved;
 
+use crate::conditions::ConditionWatch;
 use crate::context::Context;
 use crate::counters::CounterService;
 use crate::error::RequestError;
 use crate::member_client::Members;
 use ha_core::base::sync::lock;
 use ha_core::base::time::{Instant, Timestamp};
+use ha_core::base::version::CURRENT;
 use ha_core::control::failover_report::recorder::Observation;
 use ha_core::control::failover_report::{ClaimVerdict, ClockReading};
 use ha_core::control::outage_history::{Observer, SAMPLE_EVERY, Sample, Tenure};
 use ha_core::state::Facts;
 use ha_core::state::command::Command;
+use ha_core::state::faults::Fault;
 use ha_proto::control as pb;
 use saved::SavedReport;
 use std::path::Path;
@@ -36,19 +39,26 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) struct OutageHistory {
     cx: Arc<Context>,
     counters: Arc<CounterService>,
+    conditions: Arc<ConditionWatch>,
     observer: Mutex<Observer>,
     saved: SavedReport,
     members: Members,
 }
 
 impl OutageHistory {
-    pub(crate) fn new(cx: Arc<Context>, counters: Arc<CounterService>, data_dir: &Path) -> Self {
+    pub(crate) fn new(
+        cx: Arc<Context>,
+        counters: Arc<CounterService>,
+        conditions: Arc<ConditionWatch>,
+        data_dir: &Path,
+    ) -> Self {
         OutageHistory {
             observer: Mutex::default(),
             saved: SavedReport::new(data_dir),
             members: Members::new(cx.clone()),
             cx,
             counters,
+            conditions,
         }
     }
 
@@ -85,17 +95,39 @@ impl OutageHistory {
         Ok(sample)
     }
 
+    /// Adds to `facts` what only this node knows. Returns the end of its observation.
+    fn add_pending(&self, facts: &mut Facts, sample: &Sample) -> Timestamp {
+        let (report, now) = {
+            let observer = lock(&self.observer);
+            (observer.report(), observer.observed_until(sample.now.wall))
+        };
+        facts.record_availability(&report, now);
+        now
+    }
+
+    /// The replicated state with the time that is not stored yet, which can be hours.
+    pub(crate) async fn for_backup(&self, made: Timestamp) -> Result<Facts, RequestError> {
+        let sample = self.sample().await?;
+        let mut facts = Facts::clone(&self.cx.consensus.facts());
+        // An older record version may be unable to hold the observations.
+        if facts.active_version >= CURRENT.min {
+            self.add_pending(&mut facts, &sample);
+        }
+        if facts.records_faults() {
+            facts.faults = self.conditions.faults(&facts);
+            Arc::make_mut(&mut facts.faults).end_all(made);
+        }
+        Ok(facts)
+    }
+
     pub(crate) async fn outages(
         &self,
         r: pb::OutagesRequest,
     ) -> Result<pb::OutagesReply, RequestError> {
         let sample = self.sample().await?;
-        let (report, now) = {
-            let observer = lock(&self.observer);
-            (observer.report(), observer.observed_until(sample.now.wall))
-        };
         let mut facts = Facts::clone(&sample.facts);
-        facts.record_availability(&report, now);
+        let now = self.add_pending(&mut facts, &sample);
+        facts.faults = self.conditions.faults(&facts);
         let may_be_old = if sample.has_lost_quorum {
             format!(
                 "{} has no quorum, so it does not know what the other nodes have observed",
@@ -127,26 +159,57 @@ impl OutageHistory {
                 "this node cannot commit the report",
             ));
         }
-        let report = saved::decode(&sample.facts, &r.record).ok_or_else(|| {
-            RequestError::invalid_argument("the record is not an outage report of this cluster")
-        })?;
-        lock(&self.observer).adopt(&report);
-        self.deliver(&sample).await?;
+        match saved::decode(&sample.facts, &r.record) {
+            Some(Command::RecordAvailability(report)) => {
+                lock(&self.observer).adopt(&report);
+                self.deliver(&sample).await?;
+            }
+            Some(Command::RecordFaults(reports)) => self.deliver_faults(&sample, reports).await?,
+            _ => {
+                return Err(RequestError::invalid_argument(
+                    "the record is not an outage report of this cluster",
+                ));
+            }
+        }
         Ok(pb::ReportOutagesReply {})
     }
 
     async fn deliver(&self, sample: &Sample) -> Result<(), RequestError> {
-        let (cx, report) = (&self.cx, lock(&self.observer).report());
+        let report = lock(&self.observer).report();
         let now = self.clock()().wall;
+        if !(sample.may_propose && report.is_empty()) {
+            let command = Command::RecordAvailability(report.clone());
+            self.commit(sample, now, command).await?;
+        }
+        lock(&self.observer).on_committed(&report, now);
+        Ok(())
+    }
+
+    async fn deliver_faults(
+        &self,
+        sample: &Sample,
+        reports: Vec<Fault>,
+    ) -> Result<(), RequestError> {
+        let now = self.clock()().wall;
+        self.commit(sample, now, Command::RecordFaults(reports))
+            .await
+    }
+
+    /// Proposes a report, or passes it to the leader.
+    async fn commit(
+        &self,
+        sample: &Sample,
+        now: Timestamp,
+        report: Command,
+    ) -> Result<(), RequestError> {
+        let cx = &self.cx;
         match cx.consensus.raft_status().leader {
-            _ if sample.may_propose && report.is_empty() => {}
             _ if sample.may_propose => {
-                cx.propose_at(now, "", None, Command::RecordAvailability(report.clone()))
-                    .await?;
+                cx.propose_at(now, "", None, report).await?;
             }
             Some(leader) if leader != cx.member.id && !sample.has_lost_quorum => {
                 let request = pb::ReportOutagesRequest {
-                    record: saved::encode(&sample.facts, report.clone()),
+                    record: saved::encode(&sample.facts, report),
                 };
                 let pb::ReportOutagesReply {} = self
                     .members
@@ -155,7 +218,6 @@ impl OutageHistory {
             }
             _ => return Err(RequestError::unavailable("no leader can commit the report")),
         }
-        lock(&self.observer).on_committed(&report, now);
         Ok(())
     }
 
@@ -171,6 +233,7 @@ impl OutageHistory {
             .ok();
         let report = lock(&self.observer).report();
         if !report.is_empty() {
+            let report = Command::RecordAvailability(report);
             self.saved
                 .write(saved::encode(&self.cx.consensus.facts(), report))
                 .await;
@@ -189,6 +252,7 @@ impl OutageHistory {
             biased;
             () = sampling => {}
             () = self.keep_surveying(samples.clone()) => {}
+            () = self.keep_delivering_faults(samples.clone()) => {}
             () = self.keep_delivering(samples) => {}
         }
     }
@@ -199,6 +263,20 @@ impl OutageHistory {
             if lock(&self.observer).needs_survey() {
                 let result = self.cx.env.addresses.survey(Vec::new()).await;
                 lock(&self.observer).on_survey(result);
+            }
+        }
+    }
+
+    async fn keep_delivering_faults(&self, mut samples: watch::Receiver<Option<Sample>>) {
+        while samples.changed().await.is_ok() {
+            let sample = samples.borrow_and_update().clone();
+            // During an election, the disk and the Raft log belong to the takeover.
+            let Some(sample) = sample.filter(|sample| sample.tenure.is_some()) else {
+                continue;
+            };
+            let reports = self.conditions.unrecorded(&sample.facts);
+            if !reports.is_empty() && self.deliver_faults(&sample, reports.clone()).await.is_ok() {
+                self.conditions.on_recorded(&reports);
             }
         }
     }

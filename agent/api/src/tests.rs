@@ -7,6 +7,7 @@ mod check_trial;
 mod compaction;
 mod devices;
 mod drill_reports;
+mod faults;
 mod last_server;
 mod notify_attempts;
 mod old_defaults;

@@ -20,6 +20,7 @@ pub mod drill_reports;
 mod erasures;
 pub mod events;
 pub mod failover_report;
+pub mod faults;
 pub mod hooks;
 mod imported;
 pub mod incidents;
@@ -73,6 +74,7 @@ use direct::DirectTable;
 use drill_reports::DrillReport;
 use events::{EventKind, EventLog, EventRecord};
 use failover_report::FailoverReports;
+use faults::Faults;
 use hooks::HookTurn;
 use incidents::Incidents;
 use labels::NodeLabels;
@@ -193,6 +195,8 @@ pub struct Facts {
     pub working_ports: Arc<BackendPorts>,
     #[serde(skip)]
     pub cut_jobs: Arc<CutJobs>,
+    #[serde(skip)]
+    pub faults: Arc<Faults>,
     #[serde(skip)]
     pub server_index: ServerIndex,
 }
@@ -372,6 +376,10 @@ impl ClusterState {
             }
             Command::RecordCutJobs(jobs) => {
                 next.record_cut_jobs(jobs, at);
+                Ok(Outcome::Done)
+            }
+            Command::RecordFaults(reports) => {
+                next.record_faults(reports, at);
                 Ok(Outcome::Done)
             }
             Command::ReportTakeover(takeover) => {

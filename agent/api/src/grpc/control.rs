@@ -686,7 +686,12 @@ impl ControlService {
         origin: &Origin,
         r: pb::EventsRequest,
     ) -> RpcResult<ReplyStream<pb::EventRecord>> {
-        let events = events::events(self.api.cx.clone(), origin.who.shows.clone(), r);
+        let events = events::events(
+            self.api.cx.clone(),
+            self.api.condition_watch.clone(),
+            origin.who.shows.clone(),
+            r,
+        );
         Ok(stream_reply(events))
     }
 }

@@ -17,7 +17,7 @@
 
 use super::control::{ControlService, Origin, ReplyStream, RpcResult, forward};
 use crate::permissions::Permission;
-use crate::{actions, admin, backup, direct, trust, web_access};
+use crate::{actions, admin, direct, trust, web_access};
 use futures_util::future::BoxFuture;
 use ha_core::state::trust::Access;
 use ha_proto::control::control_server::Control;
@@ -54,6 +54,12 @@ macro_rules! dispatch {
         match $service.owner(&$origin).await? {
             Some(owner) => forward(&owner, stringify!($name), &$origin, $r).await,
             None => dispatch!(local $name $service $origin $r $($handler)+),
+        }
+    };
+    (survivor $name:ident $service:ident $origin:ident $r:ident $topic:ident . $method:ident) => {
+        match $service.leader_or_survivor(&$origin).await? {
+            (Some(leader), _) => forward(&leader, stringify!($name), &$origin, $r).await,
+            (None, to) => Ok(Response::new($service.api.$topic.$method($r, to).await?)),
         }
     };
     (survivor $name:ident $service:ident $origin:ident $r:ident $($function:ident)::+) => {
@@ -192,7 +198,7 @@ methods! {
     Join join(JoinRequest) -> JoinReply: ANYONE unattributed custom rate_limited_join;
     PromoteMember promote_member(PromoteMemberRequest) -> MemberReply: ADMIN change leader membership.promote_member;
     RemoveMember remove_member(RemoveMemberRequest) -> MemberReply: ADMIN change custom remove_via_successor;
-    Backup backup(BackupRequest) -> BackupReply: ADMIN audited survivor backup::backup;
+    Backup backup(BackupRequest) -> BackupReply: ADMIN audited survivor backups.backup;
     Recover recover(RecoverRequest) -> RecoverReply: ADMIN change custom recover_locally;
     ServeAlone serve_alone(ServeAloneRequest) -> MemberReply: ADMIN change custom serve_alone_locally;
 

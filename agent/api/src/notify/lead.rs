@@ -20,10 +20,8 @@ use std::collections::BTreeMap;
 
 /// The characters of one statement in a subject.
 const STATEMENT_MAX: usize = 120;
-/// A leader notices a lost node only after the failover that its loss has caused.
-const NOTICED_WITHIN_MS: u64 = 5000;
-/// Devices fail for at most this long before the checks have found the cause.
-pub(super) const LEAD_UP_MAX_MS: u64 = 30_000;
+/// The error between the dates of a fault, an outage and a move of the VIP that belong together.
+pub(super) const NOTICED_WITHIN_MS: u64 = 5000;
 
 /// What the cluster has recorded about the past.
 pub(super) struct Records<'a> {
@@ -212,7 +210,7 @@ fn ended(
     if let Some(since) = since {
         let loss = Loss::between(since, until, records);
         if what.is_some() {
-            let length = span(until.0.saturating_sub(loss.began_ms));
+            let length = span(until.0.saturating_sub(since.0));
             title += &format!(" (lasted {length})");
             paragraph += &format!(" The problem lasted {length}.");
         } else if let Some(longest) = loss.downtime_ms.values().max() {
@@ -328,8 +326,6 @@ fn drill(stored: Option<&StoredReport>) -> Statement {
 
 /// What the devices lost while a problem lasted.
 struct Loss<'a> {
-    /// The start of the problem, or of an outage that led up to it.
-    began_ms: u64,
     /// By the service's display name.
     downtime_ms: BTreeMap<&'a str, u64>,
     has_gaps: bool,
@@ -342,7 +338,6 @@ impl<'a> Loss<'a> {
         let reports = records.facts.failovers.kept.iter();
         let reports = reports.filter(|r| (earliest..=until.0).contains(&r.at.0));
         let mut loss = Loss {
-            began_ms: since.0,
             downtime_ms: BTreeMap::new(),
             has_gaps: records.outages.is_empty(),
             connections: reports
@@ -363,9 +358,8 @@ impl<'a> Loss<'a> {
                     continue;
                 }
                 // An outage that began much earlier belongs to another problem.
-                let is_own = period.start_ms + LEAD_UP_MAX_MS > since.0;
+                let is_own = period.start_ms > earliest;
                 let start = if is_own { period.start_ms } else { since.0 };
-                loss.began_ms = loss.began_ms.min(start);
                 *loss.downtime_ms.entry(name).or_default() +=
                     period.end_ms.min(until.0).saturating_sub(start);
             }
@@ -481,7 +475,7 @@ mod tests {
     fn an_end_has_the_length_and_the_loss() {
         let lead = after_the_end(None);
         assert_eq!(lead.label, Label::Resolved);
-        assert_eq!(lead.headline, "n3 is unreachable (lasted 1m 2s)");
+        assert_eq!(lead.headline, "n3 is unreachable (lasted 1m)");
         assert!(
             lead.paragraphs[0].ends_with("devices could not use print for 32s."),
             "{lead:?}"

@@ -1,6 +1,6 @@
 //! Fetches what a message says beyond its events. A source that is slow is left out.
 
-use super::lead::{self, LEAD_UP_MAX_MS, Records};
+use super::lead::{self, NOTICED_WITHIN_MS, Records};
 use crate::context::Context;
 use crate::drill::reports;
 use crate::outage_history::OutageHistory;
@@ -87,7 +87,7 @@ impl Sources {
         let news = &attempt.briefing.as_ref()?.news;
         let since = news.iter().filter_map(start).min()?;
         let request = pb::OutagesRequest {
-            since_ms: since.0.saturating_sub(LEAD_UP_MAX_MS),
+            since_ms: since.0.saturating_sub(NOTICED_WITHIN_MS),
             ..Default::default()
         };
         Some(self.outage_history.outages(request).await.ok()?.services)

@@ -1,16 +1,19 @@
 //! Builds the reply of `Outages`.
 
-use super::failures::Failures;
+use super::causes;
+use crate::conditions::describe_fault;
 use crate::error::RequestError;
 use ha_core::base::text::printable;
 use ha_core::base::time::Timestamp;
 use ha_core::base::units::millis;
+use ha_core::control::conditions::ConditionKind;
 use ha_core::control::outage_history::{Period, periods};
+use ha_core::model::Severity;
 use ha_core::state::Facts;
 use ha_core::state::failover_report::FailoverSubject;
+use ha_core::state::faults::Fault;
 use ha_core::state::outage_history::{RETENTION, Service, ServiceHistory, ServiceState};
 use ha_proto::control as pb;
-use std::cell::LazyCell;
 use std::time::Duration;
 
 /// A new owner opens the failover report just after it has taken the VIP.
@@ -39,11 +42,14 @@ pub(super) fn outages(
         ms => Timestamp(ms).min(now),
     };
     let oldest = Timestamp(r.since_ms.max(now.0.saturating_sub(millis(RETENTION))));
-    // The first page polls every second, and most histories need no search of the event log.
-    let failures = LazyCell::new(|| Failures::of(facts));
+    let range = oldest..until;
+    let mut faults = Vec::from_iter(facts.faults.iter().filter(|fault| fault.overlaps(&range)));
+    let subjects =
+        Vec::from_iter(faults.chunk_by(|a, b| a.kind == b.kind && a.subject == b.subject));
     let details = |service: &Service, period: Period| match period.state? {
         ServiceState::Failover => owner_change(facts, period),
-        ServiceState::NoServer => failures.explain(service, period),
+        ServiceState::NoServer => causes::no_server(facts, &subjects, service, period),
+        ServiceState::QuorumLost => causes::no_quorum(&subjects, period),
         _ => None,
     };
     let convert = |(service, history): (&Service, &ServiceHistory)| {
@@ -52,6 +58,13 @@ pub(super) fn outages(
             history.removed.map_or(until, |at| at.min(until)),
         );
         let found = periods(&history.timeline, since, until).into_iter();
+        let found = found.map(|p| period(service, history, p, details(service, p), now));
+        let mut periods = Vec::from_iter(found);
+        // The history has a hang only up to its last failed request.
+        if let Some(last) = periods.last_mut().filter(|p| until == now && !p.is_unknown) {
+            let end = Timestamp(last.end_ms);
+            last.is_ongoing |= faults.iter().any(|f| still_hangs(facts, f, service, end));
+        }
         (since < until).then(|| pb::ServiceOutages {
             service: service.name.clone(),
             is_floating_ip: service.is_floating_ip,
@@ -62,12 +75,19 @@ pub(super) fn outages(
                 .unwrap_or_default(),
             since_ms: since.0,
             until_ms: until.0,
-            periods: found
-                .map(|p| period(service, history, p, details(service, p), now))
-                .collect(),
+            periods,
         })
     };
     let services = Vec::from_iter(all.iter().filter(|(s, _)| is_wanted(s)).filter_map(convert));
+    // The first page polls every second, without an end. Only a report needs the faults.
+    faults.retain(|fault| {
+        let is_of_other = !r.service.is_empty()
+            && !fault.backend.is_empty()
+            && !uses(facts, &r.service, &fault.backend);
+        r.until_ms != 0 && !is_of_other
+    });
+    faults.sort_by_key(|fault| fault.start);
+    let faults = Vec::from_iter(faults.iter().map(|fault| describe_fault(fault, now)));
     Ok(pb::OutagesReply {
         since_ms: match r.since_ms {
             0 => services.iter().map(|s| s.since_ms).min().unwrap_or(until.0),
@@ -76,7 +96,22 @@ pub(super) fn outages(
         until_ms: until.0,
         services,
         may_be_old: String::new(),
+        faults,
     })
+}
+
+/// Whether the fault is an open hang of all servers of a service, whose outage is known until `end`.
+fn still_hangs(facts: &Facts, fault: &Fault, service: &Service, end: Timestamp) -> bool {
+    fault.kind == ConditionKind::ServerHung
+        && fault.end.is_none()
+        && fault.start < end
+        && facts.announced(&(fault.kind, fault.subject.clone())) == Some(Severity::Critical)
+        && uses(facts, &service.name, &fault.backend)
+}
+
+fn uses(facts: &Facts, service: &str, backend: &str) -> bool {
+    let frontends = facts.frontends_of(backend);
+    frontends.iter().any(|frontend| frontend.name == service)
 }
 
 /// The display name of a removed service, for as long as a configuration with it is kept.

@@ -22,20 +22,14 @@ pub(super) fn is_created(facts: &Facts) -> bool {
 }
 
 /// The record names the cluster, because a data directory may be reused for another one.
-pub(super) fn encode(facts: &Facts, report: Report) -> Vec<u8> {
-    let stamped = Command::RecordAvailability(report)
-        .stamp(Timestamp::default(), &facts.cluster_id.to_string());
+pub(super) fn encode(facts: &Facts, report: Command) -> Vec<u8> {
+    let stamped = report.stamp(Timestamp::default(), &facts.cluster_id.to_string());
     ha_format::encode(facts.active_version.max(CURRENT.min), &stamped).unwrap_or_default()
 }
 
-pub(super) fn decode(facts: &Facts, bytes: &[u8]) -> Option<Report> {
+pub(super) fn decode(facts: &Facts, bytes: &[u8]) -> Option<Command> {
     let stamped: StampedCommand = ha_format::decode(CURRENT, bytes).ok()?;
-    match stamped.command {
-        Command::RecordAvailability(report) if stamped.by == facts.cluster_id.to_string() => {
-            Some(report)
-        }
-        _ => None,
-    }
+    (stamped.by == facts.cluster_id.to_string()).then_some(stamped.command)
 }
 
 pub(super) struct SavedReport {
@@ -63,7 +57,10 @@ impl SavedReport {
     /// Returns the loaded report once, when enough of the Raft log has been replayed to check it.
     pub(super) fn take_loaded(&self, facts: &Facts) -> Option<Report> {
         let bytes = lock(&self.loaded).take_if(|_| is_created(facts))?;
-        decode(facts, &bytes)
+        match decode(facts, &bytes)? {
+            Command::RecordAvailability(report) => Some(report),
+            _ => None,
+        }
     }
 
     pub(super) async fn write(&self, bytes: Vec<u8>) {

@@ -10,7 +10,6 @@ use ha_core::control::conditions::ConditionKind::{
 use ha_core::control::problem::{Problem, ProblemId, ProblemKind, Symptom};
 use ha_core::model::Severity;
 use ha_core::state::Facts;
-use ha_core::state::events::rating::rated;
 use ha_proto::control as pb;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -46,21 +45,15 @@ impl Symptoms {
         wall: Timestamp,
         is_current: bool,
     ) -> Symptoms {
-        // The log keeps a start across a change of leader. Without quorum, it may lack the end.
-        let announced = if is_current && !conditions.is_empty() {
-            announcements(facts)
-        } else {
-            BTreeMap::new()
-        };
+        let starts = watch.starts(&conditions, facts);
         let mut all = Vec::new();
         let mut observed = BTreeMap::new();
-        for condition in conditions {
+        for (condition, start) in conditions.into_iter().zip(starts) {
             let id = ProblemId::new(condition.kind, &condition.subject);
             let is_known = is_current || KNOWN_WITHOUT_QUORUM.contains(&condition.kind);
             if is_known && condition.kind != Advisory {
                 let seen = watch.since(&condition);
-                let starts = [condition.began, seen, announced.get(&id).copied()];
-                all.push(Symptom::of(condition, starts.into_iter().flatten().min()));
+                all.push(Symptom::of(condition, start));
                 observed.insert(id, seen.unwrap_or(wall));
             } else if condition.severity >= Severity::Warning {
                 // A condition from an old report may have ended, so it is only an advisory too.
@@ -148,21 +141,6 @@ const fn listed_kind(symptom: &Symptom) -> ConditionKind {
         ConditionKind::VipFlapping => Advisory,
         kind => kind,
     }
-}
-
-/// When each open condition was first announced.
-fn announcements(facts: &Facts) -> BTreeMap<ProblemId, Timestamp> {
-    let mut open = BTreeMap::new();
-    for entry in rated(facts) {
-        let Some(change) = entry.change else { continue };
-        let id = ProblemId::new(change.kind, change.subject);
-        if change.has_ended {
-            open.remove(&id);
-        } else {
-            open.entry(id).or_insert(entry.event.at);
-        }
-    }
-    open
 }
 
 const fn word(kind: ProblemKind) -> &'static str {

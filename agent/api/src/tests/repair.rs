@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 const SECOND: Duration = Duration::from_secs(1);
-const SITE: &str = r#"
+pub(super) const SITE: &str = r#"
 virtual_ip = [{ name = "print", address = "10.0.0.100/24" }]
 frontend = [{ name = "auth", virtual_ip = "print", listeners = [5012, 5022], backend = "app" }]
 
@@ -22,7 +22,7 @@ server = [{ name = "a", node = "node-1" }, { name = "b", node = "node-2" }]
 "#;
 
 /// The server answers on both ports, and then leaves the requests of several clients unanswered.
-async fn hang(cluster: &TestCluster, server: &str) {
+pub(super) async fn hang(cluster: &TestCluster, server: &str) {
     let server = cluster
         .consensus(1)
         .facts()

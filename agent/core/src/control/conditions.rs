@@ -3,12 +3,14 @@
 //! ```text
 //!   Situation --conditions()--> status, `status --check`, web UI, metrics
 //!                     `--Tracker--> began, ended --> event log --> notifications, agents' logs
+//!                           `-----> record of faults --> dates in status, mail, History, reports
 //! ```
 //!
 //! A node without quorum cannot write the event log, so it sends its alerts itself.
 
 mod absences;
 mod applications;
+mod description;
 mod direct;
 mod flapping;
 pub mod log;
@@ -17,16 +19,18 @@ mod outages;
 mod owner_probe;
 mod packet_loss;
 mod segment;
+mod signs;
 mod survivors;
 mod tracker;
 mod waiting_jobs;
 
 pub use crate::state::direct::direct_problem;
 pub use crate::state::events::condition::ConditionKind;
+pub use description::Devices;
 pub use nodes::node_conditions;
 pub use survivors::serving_without_quorum;
 pub(crate) use tracker::{CONFIRMED, RESTART};
-pub use tracker::{Change, Tracker, Viewpoint};
+pub use tracker::{Change, STEP_EVERY, Sign, Tracker, Viewpoint};
 
 use crate::base::id::{NodeId, ServerId};
 use crate::base::time::{Timestamp, outlasting};
@@ -71,6 +75,19 @@ pub struct Condition {
     owner: VipOwner,
     /// A `server-down` rests on the verdict of the server's own checks.
     is_verdict: bool,
+    phase: ServerPhase,
+}
+
+/// Why a server with a `server-down` is not fully in service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum ServerPhase {
+    Failed,
+    /// It fails, and its node is unreachable.
+    Lost,
+    /// Its checks pass, and it gets no clients yet.
+    Warming,
+    /// It has clients before the end of its warm-up.
+    Serving,
 }
 
 /// What a `vip-down` knows of the node that answers for the VIP.
@@ -94,6 +111,7 @@ impl Condition {
             began: None,
             owner: VipOwner::Unknown,
             is_verdict: false,
+            phase: ServerPhase::Failed,
         }
     }
 
@@ -147,7 +165,9 @@ impl Situation<'_> {
         let mut found = Vec::from_iter(vip.or_else(|| self.vip_unreachable()));
         found.extend(self.backends_and_ports());
         found.extend(self.waiting_jobs());
-        found.extend(self.unreachable.iter().map(|node| self.node_down(*node)));
+        for node in self.unreachable {
+            found.push(node_down(self.facts, &self.facts.node_name(*node)));
+        }
         found.extend(self.overdue_nodes());
         found.extend(self.left_out_nodes());
         found.extend(self.nodes_ineligible());
@@ -354,19 +374,6 @@ impl Situation<'_> {
         ))
     }
 
-    fn node_down(&self, node: NodeId) -> Condition {
-        let name = self.facts.node_name(node);
-        let (severity, rest) = match self.in_maintenance(node) {
-            true => (Severity::Notice, " during its maintenance"),
-            false => (
-                Severity::Warning,
-                ": check its machine, its network connection and its ha-agent service",
-            ),
-        };
-        let text = format!("{name} is unreachable{rest}");
-        Condition::new(ConditionKind::NodeDown, &name, severity, text)
-    }
-
     fn nodes_ineligible(&self) -> impl Iterator<Item = Condition> {
         let is_other = |(node, _): &(NodeId, &str)| !self.lacks_only_disk(*node);
         self.obstacles().filter(is_other).map(|(node, why)| {
@@ -529,8 +536,16 @@ impl Situation<'_> {
                 .node_id()
                 .is_some_and(|node| self.in_maintenance(node));
             let severity = warning_unless(warms || is_planned || is_passive);
+            let phase = if self.overlay.warms(self.facts, place.id) {
+                ServerPhase::Warming
+            } else if self.unreachable.iter().any(|n| self.facts.hosts(*n, &place)) {
+                ServerPhase::Lost
+            } else {
+                ServerPhase::Failed
+            };
             Some(Condition {
                 is_verdict: state.cause == StateCause::Checks,
+                phase,
                 ..Condition::new(ConditionKind::ServerDown, &name, severity, text)
             })
         })
@@ -549,12 +564,30 @@ impl Situation<'_> {
     }
 }
 
+fn node_down(facts: &Facts, name: &str) -> Condition {
+    let node = facts.member_named(name);
+    let is_planned = node.is_some_and(|node| facts.is_under_maintenance(node.id));
+    let rest = if is_planned {
+        " during its maintenance"
+    } else {
+        ": check its machine, its network connection and its ha-agent service"
+    };
+    let text = format!("{name} is unreachable{rest}");
+    Condition::new(
+        ConditionKind::NodeDown,
+        name,
+        warning_unless(is_planned),
+        text,
+    )
+}
+
 fn serves_early(server: &str) -> Condition {
     let text = format!(
         "server {server} has clients before its warm-up has ended, because no other server was usable: they may fail until its application is ready"
     );
     Condition {
         is_verdict: true,
+        phase: ServerPhase::Serving,
         ..Condition::new(ConditionKind::ServerDown, server, Severity::Warning, text)
     }
 }

@@ -13,18 +13,34 @@ mod servers;
 mod survivor;
 
 pub use owner::{OwnerChange, concerns_takeover};
-pub use servers::{ServerLoss, missed_since, moved};
+pub use servers::{ServerLoss, moved};
 pub use survivor::{ClaimVerdict, Takeovers};
 
 use crate::base::id::NodeId;
 use crate::base::time::{Instant, Timestamp};
-use crate::control::failover_report::recorder::Observation;
+use crate::control::failover_report::recorder::{Observation, ObservationKind};
 
 /// One node's observations, converted to the clock of the node that builds the timeline.
 #[derive(Clone, Debug, Default)]
 pub struct NodeObservations {
     pub node: NodeId,
     pub observations: Vec<Observation>,
+}
+
+impl NodeObservations {
+    /// When the check of the node's virtual IPs probably began to fail, if it still does.
+    pub fn application_failed_at(&self) -> Option<Instant> {
+        for seen in self.observations.iter().rev() {
+            match seen.kind {
+                ObservationKind::VipCheckFailed { margin } => {
+                    return Some(seen.at.saturating_sub(margin));
+                }
+                ObservationKind::VipCheckPassed => return None,
+                _ => {}
+            }
+        }
+        None
+    }
 }
 
 /// A simultaneous reading of the boot clock and the wall clock.

@@ -40,6 +40,7 @@ use crate::state::Facts;
 use crate::state::events::rating::Rated;
 use crate::state::events::typed::TypedEvent;
 use crate::state::events::{EventKind, EventRecord};
+use crate::state::faults::Faults;
 use crate::state::notify::{AuditHead, ConditionKey, Lane, LaneKey, NotifyStep};
 use channel::{ChannelState, Hold, Verdict};
 use deferred::Deferred;
@@ -62,6 +63,8 @@ pub struct NotifyContext<'a> {
     pub me: NodeId,
     pub leads: bool,
     pub facts: &'a Facts,
+    /// The record of faults, with those that only this node knows.
+    pub faults: &'a Faults,
     /// The nodes that the leader cannot reach.
     pub lost: &'a BTreeSet<NodeId>,
     /// The loss of a node or of a service is about to be announced. Its message accounts for the

@@ -75,6 +75,8 @@ pub struct Observer {
     leader_heard_at: Instant,
     isolation: Isolation,
     claims: Claims,
+    /// For each service that hung at the last sample, its last failed request.
+    hung_until: BTreeMap<Service, Instant>,
     has_unreported_hang: bool,
     next_hang_report: Instant,
 }
@@ -358,6 +360,7 @@ impl Observer {
     fn note_own_service(&mut self, sample: &Sample, from: ClockReading) -> ClockReading {
         let (now, before) = (sample.now, std::mem::take(&mut self.findings));
         let known_gaps = std::mem::take(&mut self.server_gaps);
+        let hung_until = std::mem::take(&mut self.hung_until);
         let routes = Routes::from_facts(&sample.facts, &sample.overlay);
         for mut seen in sample.services(&routes, self.is_application_failing) {
             if let Some(since) = self.isolation.cut_off_since()
@@ -407,15 +410,20 @@ impl Observer {
                     self.revision += 1;
                 }
             }
-            if let Some(hang) = seen.hang.filter(|hang| hang.end > from.boot) {
-                let unserved = (Evidence::Owner, ServiceState::NoServer);
-                self.add(
-                    service,
-                    now.wall_at(hang.start),
-                    now.wall_at(hang.end),
-                    unserved,
-                );
-                self.has_unreported_hang = true;
+            // Nothing has answered between the last failed request and the next proof of the outage.
+            let unserved = (Evidence::Owner, ServiceState::NoServer);
+            let last_failed = hung_until.get(service).copied();
+            let last_failed = last_failed.filter(|_| before.contains_key(service));
+            if let Some(hang) = seen.hang {
+                let start = last_failed.map_or(hang.start, |at| at.min(hang.start));
+                if hang.end > from.boot {
+                    self.add(service, now.wall_at(start), now.wall_at(hang.end), unserved);
+                    self.has_unreported_hang = true;
+                }
+                let end = last_failed.map_or(hang.end, |at| at.max(hang.end));
+                self.hung_until.insert(service.clone(), end);
+            } else if let Some(at) = last_failed.filter(|_| seen.state != ServiceState::Available) {
+                self.add(service, now.wall_at(at), changed, unserved);
             }
             self.findings.insert(seen.service, finding);
         }

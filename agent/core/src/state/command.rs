@@ -326,6 +326,8 @@ pub enum Command {
     RecordWorkingPorts(super::working_ports::BackendPorts),
     /// Records and announces the jobs that are not known yet, and deletes the expired addresses.
     RecordCutJobs(Vec<super::cut_jobs::CutJob>),
+    /// Merges reports into the record of faults.
+    RecordFaults(Vec<super::faults::Fault>),
 }
 
 impl StampedCommand {
@@ -354,6 +356,7 @@ impl StampedCommand {
             | Command::ReportTakeover(_)
             | Command::RecordAvailability(_)
             | Command::RecordCutJobs(_)
+            | Command::RecordFaults(_)
             | Command::Bind(_)
             | Command::MergeBindings(_)
             | Command::Restore { .. }

@@ -191,6 +191,7 @@ impl Facts {
     pub(super) fn record_cut_jobs(&mut self, jobs: &[CutJob], at: Timestamp) {
         let mut new = Vec::from_iter(jobs.iter().take(CUT_JOBS_MAX).cloned());
         self.cut_jobs.keep_unknown(&mut new);
+        let earliest = new.iter().map(|job| job.at).min();
         let mut by_cause = BTreeMap::<CutCause, Vec<CutJob>>::new();
         for mut job in new {
             for text in [&mut job.frontend, &mut job.server, &mut job.node] {
@@ -222,6 +223,7 @@ impl Facts {
         }
         record.forget_clients(|job| self.has_expired_client(job, at));
         self.cut_jobs = Arc::new(record);
+        self.count_cut_jobs(earliest.unwrap_or(at));
     }
 }
 

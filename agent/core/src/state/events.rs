@@ -7,6 +7,7 @@ pub mod filter;
 mod kind;
 pub mod label;
 mod older_notes;
+pub mod open;
 pub mod rating;
 mod text;
 mod truncate;
@@ -48,6 +49,8 @@ pub struct EventLog {
     /// The number of dropped events at the start of the first chunk.
     forgotten: usize,
     len: usize,
+    #[serde(skip)]
+    open: open::OpenCache,
 }
 
 /// Events per chunk, which is about the number of chunks.
@@ -96,6 +99,8 @@ impl EventLog {
     }
 
     fn forget(&mut self, oldest: usize) {
+        // Every change of the log ends here.
+        self.open = open::OpenCache::default();
         self.len -= oldest;
         self.forgotten += oldest;
         while let Some(first) = self.chunks.front()

@@ -17,6 +17,7 @@ use ha_core::state::cut_jobs::CutJob;
 use ha_core::state::direct::DirectTable;
 use ha_core::state::events::typed::TypedEvent;
 use ha_core::state::failover_report::{FailoverTimeline, SurvivorTakeover};
+use ha_core::state::faults::Fault;
 use ha_core::state::hooks::HookCommand;
 use ha_core::state::incidents::IncidentCommand;
 use ha_core::state::labels::NodeLabels;
@@ -124,6 +125,7 @@ enums! {
         [7] 128 => Rebase(version: RecordVersion),
         [7] 129 => RecordWorkingPorts(ports: BackendPorts),
         [7] 130 => RecordCutJobs(jobs: Vec<CutJob>),
+        [7] 131 => RecordFaults(reports: Vec<Fault>),
     }
     RestartStep { 0 => Began, 1 => Booted, 2 => Overdue, 3 => Returned }
     HookCommand {

@@ -15,6 +15,7 @@ use ha_core::state::direct::DirectTable;
 use ha_core::state::drill_reports::DrillReport;
 use ha_core::state::events::{EventLog, EventRecord};
 use ha_core::state::failover_report::FailoverReports;
+use ha_core::state::faults::Faults;
 use ha_core::state::hooks::HookTurn;
 use ha_core::state::incidents::Incidents;
 use ha_core::state::labels::NodeLabels;
@@ -88,6 +89,7 @@ structs! {
         [6] restarts: BTreeMap<NodeId, Restart>,
         [7] working_ports: Arc<BackendPorts>,
         [7] cut_jobs: Arc<CutJobs>,
+        [7] faults: Arc<Faults>,
         server_index: ServerIndex,
     }
     Restart { since: Timestamp, is_shutting_down: bool, is_overdue: bool }

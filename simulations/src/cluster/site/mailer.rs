@@ -12,8 +12,10 @@ use ha_core::control::notify::{
     DeliveryAttempt, Failure, FailureKind, Notifier, NotifyAction, NotifyContext, Receipt,
 };
 use ha_core::state::command::Command;
+use ha_core::state::faults::Faults;
 use ha_core::state::notify::{AuditHead, LaneKey, NotifyStep};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 pub(super) const CHANNEL: &str = r#"
@@ -35,6 +37,7 @@ const SENDS_IN: Duration = Duration::from_millis(100);
 pub(super) struct Memory {
     notifier: Notifier,
     lost: BTreeSet<NodeId>,
+    faults: Arc<Faults>,
     awaits_condition: bool,
 }
 
@@ -76,7 +79,8 @@ impl Mailer<'_> {
         self.site.with(|m| {
             let memory = &mut m.mailers[self.node];
             memory.lost = lost.map(|member| member.id).collect();
-            memory.awaits_condition = tracker.awaits_condition();
+            memory.awaits_condition = tracker.awaits_condition(&facts);
+            memory.faults = tracker.faults(&facts);
         });
         for change in changes {
             if let Change::Raise(alert) | Change::Resolve(alert) = change {
@@ -93,6 +97,7 @@ impl Mailer<'_> {
             me: self.site.universe.id_of(self.node),
             leads: consensus.raft_status().role == RaftRole::Leader,
             facts: &consensus.facts(),
+            faults: &self.site.with(|m| m.mailers[self.node].faults.clone()),
             lost: &self.site.with(|m| m.mailers[self.node].lost.clone()),
             awaits_condition: self.site.with(|m| m.mailers[self.node].awaits_condition),
             minute: &|_| None,

@@ -6,7 +6,6 @@ use crate::control::availability::{Availability, CRITICAL_AFTER, subject_of_port
 use crate::control::failover_report::ClockReading;
 use crate::control::vip_probe::VipVerdict;
 use crate::model::Severity;
-use crate::state::events::rating::open_conditions;
 use crate::state::placement::{self, Placement};
 use std::cell::LazyCell;
 use std::collections::BTreeMap;
@@ -14,7 +13,6 @@ use std::collections::BTreeMap;
 impl Situation<'_> {
     pub(super) fn backends_and_ports(&self) -> Vec<Condition> {
         let mut found = Vec::from_iter(self.routes.backends.iter().filter_map(|b| self.backend(b)));
-        let announced = LazyCell::new(|| open_conditions(self.facts));
         let now = self.now();
         let mut add = |kind, subject: &str, since: Instant, text| {
             let is_same = |c: &Condition| c.kind == kind && c.subject == subject;
@@ -26,7 +24,7 @@ impl Situation<'_> {
             }
             // A new VIP owner must not end the announced outage merely because it has just found it.
             let is_due = now.boot - since >= CRITICAL_AFTER
-                || announced.get(&(kind, subject.to_owned())) == Some(&Severity::Critical);
+                || self.facts.announced(&(kind, subject.to_owned())) == Some(Severity::Critical);
             if is_due {
                 found.retain(|c| !is_same(c));
                 found.push(Condition {
@@ -135,7 +133,7 @@ impl Situation<'_> {
         })
     }
 
-    const fn now(&self) -> ClockReading {
+    pub(super) const fn now(&self) -> ClockReading {
         ClockReading {
             boot: self.serving.now,
             wall: self.wall,

@@ -33,6 +33,7 @@ struct Site {
     confirmation: Confirmation,
     survivor: Option<NodeId>,
     probe: VipVerdict,
+    overlay: Overlay,
     links: LinkLosses,
     unanswered_spares: BTreeMap<ServerId, String>,
     unreachable: BTreeSet<NodeId>,
@@ -75,6 +76,7 @@ impl Site {
             confirmation: Confirmation::Confirmed,
             survivor: None,
             probe: VipVerdict::Reachable,
+            overlay: Overlay::default(),
             links: LinkLosses::default(),
             unanswered_spares: BTreeMap::new(),
             unreachable: BTreeSet::new(),
@@ -119,7 +121,7 @@ impl Site {
     }
 
     fn conditions(&self) -> Vec<Condition> {
-        let (facts, overlay) = (&self.state.facts, Overlay::default());
+        let (facts, overlay) = (&self.state.facts, self.overlay.clone());
         let live = &facts.members.keys().copied().collect() - &self.unreachable;
         let tolerance = FaultTolerance {
             deaths: live.len().saturating_sub(2),

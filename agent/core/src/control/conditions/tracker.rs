@@ -1,4 +1,4 @@
-//! Debounces conditions, and decides when one has begun or ended.
+//! Debounces conditions, and decides when a fault has begun or ended.
 //!
 //! The replicated state says which conditions have been announced, so a new leader ends what its
 //! predecessor began and announces nothing twice.
@@ -6,23 +6,27 @@
 mod boot;
 mod local_alerts;
 mod survivors;
+mod witness;
+
+pub use witness::{STEP_EVERY, Sign};
 
 use super::{Condition, ConditionKind, VipOwner};
 use crate::base::id::ServerId;
 use crate::base::time::{Instant, Timestamp, outlasting};
 use crate::control::availability::port_of_subject;
 use crate::control::controller::{Controller, QUORUM_GRACE, RaftRole};
+use crate::control::failover_report::ClockReading;
 use crate::control::vip_probe::UNTIL_REPORTED;
 use crate::model::{Protocol, Severity};
 use crate::state::direct::any_problem;
 use crate::state::events::condition::ConditionNote;
-use crate::state::events::rating::{open_conditions, unreported_conditions};
 use crate::state::events::typed::TypedEvent;
 use crate::state::overlay::Overlay;
 use crate::state::restarts::Restart;
 use crate::state::{Facts, placement, server_status};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+use witness::Witness;
 
 /// A condition is over once it has been absent for this long.
 const CLEAR_AFTER: Duration = Duration::from_secs(2);
@@ -107,6 +111,17 @@ struct Seen {
     last: Instant,
 }
 
+impl Seen {
+    /// Whether the condition has stayed below an earlier severity for long enough to begin anew.
+    fn has_eased(&self, earlier: Severity, now: Instant, facts: &Facts) -> bool {
+        let Condition { kind, subject, .. } = &self.condition;
+        self.condition.severity < earlier
+            && self.last == now
+            && now.saturating_since(self.steady_since) >= EASED_AFTER
+            && (*kind != ConditionKind::ServerDown || is_passive(facts, subject))
+    }
+}
+
 /// One node's memory of the conditions that it has observed.
 #[derive(Debug)]
 pub struct Tracker {
@@ -125,15 +140,14 @@ pub struct Tracker {
     log_lost_at: Option<Instant>,
     /// The conditions that this node has raised or adopted since the last logged event.
     taken_over: BTreeSet<Key>,
+    /// The number of that event.
+    last_event: u64,
     /// When the loss of quorum that this node announced began.
     quorum_lost_at: Option<Timestamp>,
     /// The severity at which this run of the agent has announced that loss. A duplicate is better
     /// than silence.
     announced: Option<Severity>,
-    /// The announced conditions, as of the event with this number.
-    open: (u64, BTreeMap<Key, Severity>),
-    /// The lack of redundancy has outlasted the restarts that kept it from people.
-    must_repeat_redundancy: bool,
+    witness: Witness,
 }
 
 impl Tracker {
@@ -155,8 +169,8 @@ impl Tracker {
             taken_over: BTreeSet::new(),
             quorum_lost_at: None,
             announced: None,
-            open: Default::default(),
-            must_repeat_redundancy: false,
+            last_event: 0,
+            witness: Witness::default(),
         }
     }
 
@@ -188,11 +202,11 @@ impl Tracker {
     }
 
     /// Whether a node is unreachable or a service is down, and that has yet to be announced.
-    pub fn awaits_condition(&self) -> bool {
+    pub fn awaits_condition(&self, facts: &Facts) -> bool {
         self.seen.iter().any(|(key, seen)| {
             let is_outage = key.0 == ConditionKind::BackendDown
                 && seen.condition.severity == Severity::Critical;
-            (is_outage || key.0 == ConditionKind::NodeDown) && !self.open.1.contains_key(key)
+            (is_outage || key.0 == ConditionKind::NodeDown) && facts.announced(key).is_none()
         })
     }
 
@@ -233,18 +247,15 @@ impl Tracker {
         self.viewpoint = (viewpoint, if continues { since } else { now });
         let has_no_log = viewpoint == Viewpoint::LeaderWithoutLog;
         self.log_lost_at = has_no_log.then(|| self.log_lost_at.unwrap_or(now));
+        self.witness(ClockReading { boot: now, wall }, facts);
         let mut changes = Vec::from_iter(self.quorum_change(now, facts));
         changes.extend(self.raise_alerts(now, facts));
         changes.extend(self.resolve_alerts(now, facts));
         // A leader without a log keeps trying, because a disk that is nearly full still takes notes.
         if viewpoint.leads() {
-            if self.open.0 != facts.events.last_seq() {
-                self.open = (facts.events.last_seq(), open_conditions(facts));
+            if self.last_event != facts.events.last_seq() {
+                self.last_event = facts.events.last_seq();
                 self.taken_over.clear();
-                let key = (ConditionKind::RedundancyLost, String::new());
-                self.must_repeat_redundancy = facts.restarts.is_empty()
-                    && self.open.1.contains_key(&key)
-                    && unreported_conditions(facts).contains_key(&key);
             }
             let ends = self.ends(now, now.saturating_since(self.viewpoint.1), facts);
             let ends = ends.chain(self.eased(now, facts));
@@ -314,7 +325,8 @@ impl Tracker {
         match (self.seen.get(&key), self.quorum_lost_at) {
             (Some(seen), None) if self.awaits_switch_port(seen, now, facts) => None,
             (Some(seen), earlier) if is_news(seen) && self.has_lasted(seen, now) => {
-                self.quorum_lost_at = earlier.or(Some(seen.first));
+                let start = self.start_of(&seen.condition, facts, &self.faults(facts));
+                self.quorum_lost_at = earlier.or(start);
                 self.announced = Some(seen.condition.severity);
                 // Every update and the end must reach the channels that got the first alert.
                 let alert = Condition {
@@ -341,11 +353,14 @@ impl Tracker {
         };
         let is_new = move |(key, seen): &(&Key, &Seen)| {
             let severity = seen.condition.severity;
+            let open = facts.open_conditions().get(*key);
+            // The lack of redundancy has outlasted the restarts that kept it from people.
             let is_repeated = key.0 == ConditionKind::RedundancyLost
                 && severity >= Severity::Warning
-                && self.must_repeat_redundancy;
+                && facts.restarts.is_empty()
+                && open.is_some_and(|open| open.restart_of.is_some());
             self.has_lasted(seen, now)
-                && (self.open.1.get(*key) < Some(&severity) || is_repeated)
+                && (open.is_none_or(|open| open.severity < severity) || is_repeated)
                 && match key.0 {
                     ConditionKind::QuorumLost | ConditionKind::LeftOut => false,
                     ConditionKind::VipDown => !self.awaits_survivor(seen, now, facts),
@@ -359,14 +374,14 @@ impl Tracker {
 
     /// Ends what has become less severe. Once that is recorded, it begins at its present severity.
     fn eased(&self, now: Instant, facts: &Facts) -> impl Iterator<Item = TypedEvent> {
-        self.open.1.iter().filter_map(move |(key, announced)| {
-            let seen = self.seen.get(key)?;
-            let has_eased = seen.condition.severity < *announced
-                && (key.0 != ConditionKind::ServerDown || is_passive(facts, &key.1))
-                && seen.last == now
-                && now.saturating_since(seen.steady_since) >= EASED_AFTER;
-            has_eased.then(|| end(key, *announced, &eased_text(&seen.condition)))
-        })
+        facts
+            .open_conditions()
+            .iter()
+            .filter_map(move |(key, open)| {
+                let seen = self.seen.get(key)?;
+                let has_eased = seen.has_eased(open.severity, now, facts);
+                has_eased.then(|| end(key, open.severity, &eased_text(&seen.condition)))
+            })
     }
 
     /// Whether the outage of `backend` continues on a port whose alert has yet to begin. An end
@@ -425,13 +440,13 @@ impl Tracker {
         led_for: Duration,
         facts: &Facts,
     ) -> impl Iterator<Item = TypedEvent> {
-        let over = self.open.1.iter().filter(move |(key, _)| {
+        let over = facts.open_conditions().iter().filter(move |(key, _)| {
             led_for >= self.settles_in()
                 && !self.seen.contains_key(*key)
                 && self.is_observable(key, now, facts)
         });
-        over.flat_map(move |(key, severity)| {
-            let own_end = end(key, *severity, &end_text(facts, key));
+        over.flat_map(move |(key, open)| {
+            let own_end = end(key, open.severity, &end_text(facts, key));
             end_for_removed_node(facts, key)
                 .into_iter()
                 .chain([own_end])

@@ -1,17 +1,15 @@
-//! The timeline of a loss of servers, built from the VIP owner's own observations.
+//! The timeline of a loss of servers, which begins with their recorded faults.
 
-use super::{ClockReading, NodeObservations};
+use super::ClockReading;
 use crate::base::id::{NodeId, ServerId};
 use crate::base::time::Timestamp;
-use crate::base::units::count;
-use crate::control::failover_report::recorder::ObservationKind;
-use crate::state::failover_report::{
-    FailoverReport, FailoverSubject, FailoverTimeline, TimelineEntry,
-};
+use crate::base::units::{count, millis};
+use crate::state::events::condition::ConditionKind;
+use crate::state::failover_report::{FailoverSubject, FailoverTimeline, TimelineEntry};
+use crate::state::faults::Faults;
 use crate::state::stick::StickTable;
 use crate::state::{Facts, placement};
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 /// Counts the clients whose sticky sessions moved from `lost` to other servers.
 pub fn moved(
@@ -30,50 +28,6 @@ pub fn moved(
     u32::try_from(moved).unwrap_or(u32::MAX)
 }
 
-/// The earliest time at which `lost`, found down at `at`, may have failed. Checks run only every
-/// `inter`, and several must fail.
-pub fn missed_since(
-    facts: &Facts,
-    own: &NodeObservations,
-    lost: &BTreeSet<ServerId>,
-    at: Timestamp,
-    now: ClockReading,
-) -> Timestamp {
-    let servers = placement::all(facts).filter(|p| lost.contains(&p.id));
-    let since = servers.filter_map(|p| {
-        let failed = own.first_failed(facts, p.id, at, now)?;
-        let inter = p.check()?.inter;
-        Some(Timestamp(failed.0.saturating_sub(inter.as_millis() as u64)))
-    });
-    since.min().unwrap_or(at)
-}
-
-impl NodeObservations {
-    /// The first of the failed checks that took the server down.
-    fn first_failed(
-        &self,
-        facts: &Facts,
-        server: ServerId,
-        at: Timestamp,
-        now: ClockReading,
-    ) -> Option<Timestamp> {
-        // The latest such observation belongs to this outage.
-        let failed = self.observations.iter().rev();
-        let failed = failed.filter(|s| s.kind == ObservationKind::CheckFailed(server));
-        // With `fall = 1`, the check and the verdict share a millisecond, and `wall_at` may round up.
-        let first = failed
-            .map(|s| now.wall_at(s.at))
-            .find(|t| t.0 <= at.0.saturating_add(1))?;
-        // A server can also go down without a failed check. The observation is then an older one.
-        let is_own = |report: &&Arc<FailoverReport>| matches!(&report.what, FailoverSubject::Servers { names, .. } if names.iter().any(|name| id_of(facts, name) == Some(server)));
-        let mut reports = facts.failovers.kept.iter().filter(is_own);
-        if reports.any(|report| report.at < at && first.0 <= report.at.0.saturating_add(1)) {
-            return None;
-        }
-        Some(first.min(at))
-    }
-}
-
 /// The inputs for the timeline of a loss of servers.
 #[derive(Clone, Copy, Debug)]
 pub struct ServerLoss<'a> {
@@ -83,8 +37,7 @@ pub struct ServerLoss<'a> {
     pub names: &'a [String],
     /// When they were marked down.
     pub at: Timestamp,
-    /// This node's observations.
-    pub own: &'a NodeObservations,
+    pub faults: &'a Faults,
     /// Their open sessions before the loss and now.
     pub sessions: Option<(u32, u32)>,
     /// Sticky clients that have moved to other servers.
@@ -92,6 +45,28 @@ pub struct ServerLoss<'a> {
 }
 
 impl ServerLoss<'_> {
+    /// The earliest time at which the servers may have failed. Checks run only every `inter`.
+    pub fn missed_since(&self) -> Timestamp {
+        let since = self.names.iter().filter_map(|name| {
+            let inter = placement::named(self.facts, name)?.check()?.inter;
+            Some(self.first_failure(name)?.0.saturating_sub(millis(inter)))
+        });
+        since.min().map_or(self.at, Timestamp)
+    }
+
+    fn first_failure(&self, name: &str) -> Option<Timestamp> {
+        let fault = self
+            .faults
+            .announced_at(ConditionKind::ServerDown, name, self.at)?;
+        // A server that fails again during its warm-up continues its fault.
+        let reports = self.facts.failovers.kept.iter();
+        let mut earlier = reports.filter(|report| (fault.start..self.at).contains(&report.at));
+        let is_relapse = earlier.any(|report| {
+            matches!(&report.what, FailoverSubject::Servers { names, .. } if names.contains(&fault.subject))
+        });
+        (!is_relapse).then_some(fault.start.min(self.at))
+    }
+
     pub fn timeline(&self, now: ClockReading) -> FailoverTimeline {
         let me = self.facts.node_name(self.me);
         let line = |at, node: &str, text| TimelineEntry {
@@ -105,9 +80,9 @@ impl ServerLoss<'_> {
             let Some(id) = id_of(self.facts, name) else {
                 continue;
             };
-            if let Some(at) = self.own.first_failed(self.facts, id, self.at, now) {
+            if let Some(at) = self.first_failure(name) {
                 began = began.min(at);
-                lines.push(line(at, &me, format!("{name}: first failed check")));
+                lines.push(line(at, &me, format!("{name}: first failure")));
             }
             let Some(health) = self.facts.health.get(&id).filter(|h| !h.up) else {
                 continue;

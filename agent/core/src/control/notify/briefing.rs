@@ -337,21 +337,11 @@ impl<'a> Editor<'a> {
             cause: key_of(&problem.id),
             headline: abbreviated(&problem.card.what, HEADLINE_MAX),
             severity: self.describe(problem).severity,
-            since: self.start_of(problem),
+            since: problem.since().unwrap_or(self.m.wall),
             sent_at: self.m.wall,
             has_ended: false,
             conditions,
         });
-    }
-
-    fn start_of(&self, problem: &Problem) -> Timestamp {
-        // A new leader has observed the problem only since its election.
-        let logged = self.history.open(&key_of(&problem.id)).map(|e| e.began);
-        logged
-            .into_iter()
-            .chain(problem.since())
-            .min()
-            .unwrap_or(self.m.wall)
     }
 
     fn logged_severity(&self, problem: &Problem) -> Option<Severity> {
@@ -412,7 +402,9 @@ impl<'a> Editor<'a> {
             self.news.push(News::Ended {
                 headline: (!is_only_eased).then(|| alert.headline.clone()),
                 since: Some(alert.since),
-                until: history.end_of(alert).unwrap_or(event.event.at),
+                until: history
+                    .end_of(alert, self.m.faults)
+                    .unwrap_or(event.event.at),
             });
         }
         let alert = &mut self.alerts[at];
@@ -455,10 +447,11 @@ impl<'a> Editor<'a> {
                 }
                 _ => event.event.what.to_string(),
             };
+            let dates = self.history.dates(&key, self.m.faults);
             self.news.push(News::Ended {
                 headline: Some(headline),
-                since: episode.map(|e| e.began),
-                until: episode.and_then(|e| e.ended).unwrap_or(event.event.at),
+                since: dates.map(|(start, _)| start),
+                until: dates.and_then(|(_, end)| end).unwrap_or(event.event.at),
             });
         }
         self.mark_known(key, episode.map_or(event.event.seq, |e| e.last_event));

@@ -6,7 +6,6 @@ use super::{DeliveryAttempt, Failure, FailureKind, NotifyContext, Outgoing, Rece
 use crate::base::time::{Instant, Timestamp, format_duration};
 use crate::model::{Destination, NotifyChannel, Severity};
 use crate::state::events::condition::ConditionKind;
-use crate::state::events::rating::open_conditions;
 use crate::state::notify::{AuditHead, Lane};
 use crate::state::trust::SecretRecord;
 use std::time::Duration;
@@ -121,7 +120,7 @@ impl ChannelState {
             let key = (ConditionKind::ChannelFailed, notify.name.clone());
             let problem =
                 || "the previous leader could not deliver (see `ha-cli events`)".to_owned();
-            self.problem = open_conditions(m.facts).contains_key(&key).then(problem);
+            self.problem = m.facts.announced(&key).map(|_| problem());
             let health = stored_health(notify, m);
             self.has_lost_message = self.problem.is_some()
                 && !health.is_unconfirmed
@@ -300,7 +299,7 @@ impl ChannelState {
 }
 
 fn reports_open_fault(attempt: &DeliveryAttempt, m: &NotifyContext<'_>) -> bool {
-    let open = open_conditions(m.facts);
+    let open = m.facts.open_conditions();
     let faults = attempt
         .events
         .iter()

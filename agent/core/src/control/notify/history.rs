@@ -6,8 +6,9 @@ use crate::control::conditions::ConditionKind;
 use crate::control::problem::{Problem, ProblemId, Symptom};
 use crate::model::{NotifyChannel, Severity};
 use crate::state::Facts;
-use crate::state::events::rating::{Rated, open_conditions, rated, unreported_conditions};
+use crate::state::events::rating::{Rated, rated};
 use crate::state::events::{EventKind, EventRecord};
+use crate::state::faults::Faults;
 use crate::state::notify::{ConditionKey, SentAlert};
 use std::collections::BTreeMap;
 
@@ -99,20 +100,33 @@ impl History {
     /// has no event, and a reboot hides its events.
     pub(super) fn will_end_any(&self, problems: &[Problem], facts: &Facts) -> bool {
         // A channel that selects only outages is still told which warnings remain.
-        let logged = open_conditions(facts);
-        let hidden = unreported_conditions(facts);
+        let logged = facts.open_conditions();
         let symptoms = problems.iter().flat_map(|p| &p.symptoms);
         symptoms.filter(|s| is_fault(s)).any(|symptom| {
             let key = key_of(&symptom.id);
             let selected = self.open(&key).map(|episode| episode.severity);
-            let visible = logged.get(&key).filter(|_| !hidden.contains_key(&key));
-            selected.max(visible.copied()) >= Some(Severity::Warning)
+            let visible = logged.get(&key).filter(|open| open.restart_of.is_none());
+            selected.max(visible.map(|open| open.severity)) >= Some(Severity::Warning)
         })
     }
 
+    /// The start and the end of the latest occurrence. The events follow both by some seconds, and
+    /// count only where the record has no date.
+    pub(super) fn dates(
+        &self,
+        key: &ConditionKey,
+        faults: &Faults,
+    ) -> Option<(Timestamp, Option<Timestamp>)> {
+        let Episode { began, ended, .. } = *self.latest(key)?;
+        let Some(fault) = faults.announced_at(key.0, &key.1, began) else {
+            return Some((began, ended));
+        };
+        Some((fault.start, ended.map(|at| fault.end.unwrap_or(at).min(at))))
+    }
+
     /// When the problem that an alert names was over.
-    pub(super) fn end_of(&self, alert: &SentAlert) -> Option<Timestamp> {
-        let end = |key: &ConditionKey| self.latest(key)?.ended;
+    pub(super) fn end_of(&self, alert: &SentAlert, faults: &Faults) -> Option<Timestamp> {
+        let end = |key: &ConditionKey| self.dates(key, faults)?.1;
         // A node is back before its servers have warmed up. An outage lasts until one of them serves.
         let is_only_absence = alert.cause.0 == ConditionKind::NodeDown
             && alert.severity < Severity::Critical

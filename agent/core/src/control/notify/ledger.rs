@@ -97,10 +97,14 @@ impl Ledger {
             return false;
         };
         if let Some(sent) = self.local.iter().find(|a| a.conditions.contains_key(&key)) {
-            // The outage has outlasted the return of quorum.
-            return history
-                .latest(&key)
-                .is_some_and(|e| e.severity == Severity::Critical && e.ended > Some(sent.sent_at));
+            // The fault has outlasted the return of quorum.
+            let mut logged = self.alerts(notify, m).iter();
+            let is_known_to_leader =
+                logged.any(|a| a.severity >= Severity::Warning && a.conditions.contains_key(&key));
+            return history.latest(&key).is_some_and(|e| {
+                (e.severity == Severity::Critical || is_known_to_leader)
+                    && e.ended > Some(sent.sent_at)
+            });
         }
         // A node whose cable was pulled could not report its loss of quorum, and the leader has
         // reported that node as unreachable.

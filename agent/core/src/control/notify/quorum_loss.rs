@@ -25,7 +25,7 @@ pub(super) struct QuorumLoss {
     /// The last event that was logged before it.
     last_event: u64,
     restored_at: Option<Timestamp>,
-    /// The conditions that the channel has received from this node, except for ended outages.
+    /// The conditions that the channel has received from this node, except for ended faults.
     delivered: BTreeSet<ConditionKey>,
     /// The problems that this node's latest message lists as still open. Their ends are news.
     pub(super) left_open: BTreeSet<ConditionKey>,
@@ -71,7 +71,7 @@ impl QuorumLoss {
         !self.delivered.is_empty() && event.seq > self.last_event && distance <= LOGGED_WITHIN
     }
 
-    /// Whether the problem is an outage, and this node has reported every part of it.
+    /// Whether this node has reported every part of an outage, or every server of a lesser problem.
     pub(super) fn has_reported(
         &self,
         problem: &Problem,
@@ -85,14 +85,17 @@ impl QuorumLoss {
         for end in changes.filter(|change| change.has_ended) {
             open.remove(&(end.kind, end.subject.to_owned()));
         }
+        let severity = problem.severity;
+        // A failed server can take the redundancy with it, which only a leader observes.
         let symptoms = problem.symptoms.iter();
-        let mut outages = symptoms.filter(|s| s.severity == Severity::Critical);
+        let mut worst =
+            symptoms.filter(|s| s.severity == severity && !s.is(ConditionKind::RedundancyLost));
         // The problem may lag behind the event.
-        let is_new_outage = event.severity == Severity::Critical
-            && event.begins().is_some_and(|key| !open.contains(&key));
-        problem.severity == Severity::Critical
-            && !is_new_outage
-            && outages.all(|s| open.contains(&(s.id.kind.as_condition(), s.id.subject.clone())))
+        let is_new =
+            event.severity >= severity && event.begins().is_some_and(|key| !open.contains(&key));
+        severity >= Severity::Warning
+            && !is_new
+            && worst.all(|s| open.contains(&(s.id.kind.as_condition(), s.id.subject.clone())))
     }
 
     /// Whether a survivor has just logged failed servers, which may be back with their nodes.

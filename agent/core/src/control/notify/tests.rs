@@ -95,6 +95,7 @@ impl World {
             me: node(n as u8),
             leads,
             facts: &facts,
+            faults: &facts.faults,
             lost: &self.lost,
             awaits_condition: false,
             minute: &minute,

@@ -234,14 +234,14 @@ fn a_pin_overrides_the_sticky_session_which_overrides_the_bucket() {
 
 #[test]
 fn a_failover_report_gives_no_session_count_for_a_direct_server() {
-    use crate::control::failover_report::{ClockReading, NodeObservations, ServerLoss};
+    use crate::control::failover_report::{ClockReading, ServerLoss};
     for (name, lost) in [("a/s1", None), ("b/s1", Some(0))] {
         let loss = ServerLoss {
             facts: &cluster(|_| {}),
             me: node(1),
             names: &[name.to_owned()],
             at: Timestamp(1),
-            own: &NodeObservations::default(),
+            faults: &Default::default(),
             sessions: Some((0, 0)),
             moved: None,
         };

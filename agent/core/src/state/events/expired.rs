@@ -9,7 +9,7 @@ use super::typed::TypedEvent;
 use super::{EVENTS_MAX, EventKind, EventRecord, Wording};
 use crate::base::version::RecordVersion;
 use crate::state::Facts;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Beyond this, the conditions that have ended are dropped first, and then the oldest.
@@ -24,14 +24,6 @@ impl Facts {
             .iter()
             .map(Arc::as_ref)
             .chain(self.events.kept())
-    }
-
-    /// The latest note of each condition of this kind that has begun and not ended, by subject.
-    pub fn open_notes(&self, kind: ConditionKind) -> BTreeMap<&str, ConditionNote<&str>> {
-        let notes = self.known_events().filter_map(|e| e.what.condition(kind));
-        let mut latest: BTreeMap<_, _> = notes.map(|note| (note.subject, note)).collect();
-        latest.retain(|_, note| !note.has_ended);
-        latest
     }
 
     /// A backend's failure gets its severity, which depends on events that will expire too.

@@ -331,31 +331,16 @@ pub fn rated(facts: &Facts) -> impl Iterator<Item = Rated<'_>> {
     facts.known_events().map(move |e| earlier.rate(facts, e))
 }
 
-/// The conditions that have begun and not ended, with their highest severity.
+/// The severities of [`Facts::open_conditions`].
 pub fn open_conditions(facts: &Facts) -> BTreeMap<(ConditionKind, String), Severity> {
-    let mut open = BTreeMap::new();
-    for change in rated(facts).filter_map(|r| r.change) {
-        let key = (change.kind, change.subject.to_owned());
-        if change.has_ended {
-            open.remove(&key);
-        } else {
-            let highest = open.entry(key).or_insert(change.severity);
-            *highest = change.severity.max(*highest);
-        }
-    }
-    open
+    let all = facts.open_conditions().iter();
+    all.map(|(key, open)| (key.clone(), open.severity))
+        .collect()
 }
 
-/// The open conditions that a restart has kept from people, each with the name of that node.
+/// Those that a restart has kept from people, each with the name of that node.
 pub fn unreported_conditions(facts: &Facts) -> BTreeMap<(ConditionKind, String), String> {
-    let mut open = BTreeMap::new();
-    for rated in rated(facts) {
-        let Some(change) = rated.change else { continue };
-        let key = (change.kind, change.subject.to_owned());
-        match rated.restart_of.filter(|_| !change.has_ended) {
-            Some(node) => open.insert(key, node.to_owned()),
-            None => open.remove(&key),
-        };
-    }
-    open
+    let all = facts.open_conditions().iter();
+    all.filter_map(|(key, open)| Some((key.clone(), open.restart_of.clone()?)))
+        .collect()
 }

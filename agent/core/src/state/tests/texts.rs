@@ -67,6 +67,7 @@ fn rule(command: &Command) -> Rule {
         // The name must be configured, or the command is rejected.
         | Command::Notify(_)
         | Command::RecordCutJobs(_)
+        | Command::RecordFaults(_)
         | Command::RecordAvailability(_)
         | Command::Rebalance(_)
         | Command::EndRebalance { .. }

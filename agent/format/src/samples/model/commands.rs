@@ -349,6 +349,8 @@ pub(in crate::samples) fn commands(at: RecordVersion) -> Vec<(&'static str, Stam
             "record-cut-jobs",
             Command::RecordCutJobs(super::cut_jobs::jobs(at)),
         ));
+        let faults = super::outage_history::faults(at);
+        commands.push(("record-faults", Command::RecordFaults(faults)));
     }
     let stamped = |n: usize, command| StampedCommand {
         at: NOW,

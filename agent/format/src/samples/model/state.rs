@@ -5,6 +5,7 @@ use super::hooks::{hook_turn, node_labels};
 use super::*;
 use ha_core::state::SurvivorPhase;
 use ha_core::state::cut_jobs::CutJobs;
+use ha_core::state::faults::Faults;
 use ha_core::state::restarts::Restart;
 
 /// The result of applying every sample command to a new cluster. All releases must agree on it.
@@ -56,6 +57,9 @@ pub(in crate::samples) fn state(at: RecordVersion) -> ClusterState {
         cut_jobs: Arc::new(CutJobs {
             kept: super::cut_jobs::jobs(at).into(),
             dropped_until: Timestamp(u64::from(at >= RecordVersion(7))),
+        }),
+        faults: Arc::new(Faults {
+            kept: Vec::from_iter(super::outage_history::faults(at).into_iter().map(Arc::new)),
         }),
         rebalancings: super::rebalancing::records(at).into(),
         active_version: at,

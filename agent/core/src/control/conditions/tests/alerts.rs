@@ -104,8 +104,9 @@ impl Paged {
             me: node(n as u8 + 1),
             leads: n == self.leader,
             facts: &self.site.state.facts,
+            faults: &self.site.tracker.faults(&self.site.state.facts),
             lost: &BTreeSet::new(),
-            awaits_condition: self.site.tracker.awaits_condition(),
+            awaits_condition: self.site.tracker.awaits_condition(&self.site.state.facts),
             minute: &|_| None,
         };
         f(&mut self.notifiers[n], &context)

@@ -31,10 +31,11 @@ fn a_hang_enters_the_event_log() {
 }
 
 #[test]
-fn a_survivor_announces_a_hang_only_if_it_is_an_outage() {
-    assert_eq!(changes(Viewpoint::Survivor, Warning), []);
-    assert!(matches!(
-        changes(Viewpoint::Survivor, Critical)[..],
-        [Change::Raise(_)]
-    ));
+fn a_survivor_announces_every_hang() {
+    for severity in [Warning, Critical] {
+        assert!(matches!(
+            changes(Viewpoint::Survivor, severity)[..],
+            [Change::Raise(_)]
+        ));
+    }
 }

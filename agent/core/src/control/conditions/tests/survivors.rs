@@ -56,6 +56,26 @@ fn the_alert_follows_the_service_and_ends_once() {
 }
 
 #[test]
+fn a_survivor_alerts_on_a_failed_server_unless_it_has_lost_its_node() {
+    let mut site = serving_site();
+    let server = |name| site.state.facts.server_id("b", name).unwrap();
+    let [own, lost] = ["s1", "s2"].map(server);
+    site.has_quorum = false;
+    site.survivor = Some(node(1));
+    site.unreachable.insert(node(2));
+    site.overlay.health.insert(lost, false);
+    assert_eq!(site.run(60), ["5 quorum-lost crit"]);
+
+    site.overlay.health.insert(own, false);
+    site.overlay.warming.insert(own);
+    assert_eq!(site.run(60), NONE);
+    site.overlay.warming.clear();
+    assert_eq!(site.run(60), ["0 server-down warning"]);
+    site.overlay.health.insert(own, true);
+    assert_eq!(site.run(60), ["1 server-up warning"]);
+}
+
+#[test]
 fn a_leader_that_reaches_a_survivor_reports_no_outage() {
     let mut site = serving_site();
     (site.owns, site.survivor) = (false, Some(node(2)));

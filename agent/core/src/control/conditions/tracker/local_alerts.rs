@@ -5,11 +5,9 @@ use super::survivors::CUT_OFF_PAGES_AFTER;
 use super::{Change, Key, RESTART, Seen, Tracker, Viewpoint, beginning, eased_text, end, end_text};
 use crate::base::time::{Instant, outlasting};
 use crate::control::availability::CRITICAL_AFTER;
-use crate::control::conditions::{Condition, ConditionKind};
+use crate::control::conditions::{Condition, ConditionKind, ServerPhase};
 use crate::model::Severity;
 use crate::state::Facts;
-use crate::state::events::rating::open_conditions;
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Time for a new owner to find and record an outage that persists.
@@ -39,7 +37,7 @@ impl Tracker {
         self.adopt_ends(now, facts);
         let mut changes = Vec::new();
         for (key, seen) in &self.seen {
-            let Some(severity) = self.local_severity(seen, now, facts) else {
+            let Some(severity) = self.local_severity(key, seen, now, facts) else {
                 continue;
             };
             if self.has_lasted(seen, now) && self.raised.get(key) < Some(&severity) {
@@ -61,17 +59,31 @@ impl Tracker {
     }
 
     /// The severity at which this node must announce a condition itself, if it must.
-    fn local_severity(&self, seen: &Seen, now: Instant, facts: &Facts) -> Option<Severity> {
+    fn local_severity(
+        &self,
+        key: &Key,
+        seen: &Seen,
+        now: Instant,
+        facts: &Facts,
+    ) -> Option<Severity> {
         use ConditionKind::*;
         let (kind, severity) = (seen.condition.kind, seen.condition.severity);
+        let is_survivor = self.viewpoint.0 == Viewpoint::Survivor;
+        let is_unannounced = facts.announced(key) < Some(severity);
         let is_due = match (kind, severity) {
             (VipDown, Severity::Warning) if now >= seen.since + CUT_OFF_PAGES_AFTER => {
                 return Some(Severity::Critical);
             }
             (BackendDown | PortDown | JobsWaiting | ServerHung | VipDown, Severity::Critical)
-                if self.viewpoint.0 == Viewpoint::Survivor =>
+                if is_survivor =>
             {
                 true
+            }
+            (ServerHung, _) if is_survivor => is_unannounced,
+            // The alert about the quorum covers the servers of the nodes that are missing.
+            (ServerDown, _) if is_survivor => {
+                let has_failed = seen.condition.phase == ServerPhase::Failed;
+                is_unannounced && has_failed && seen.condition.is_verdict
             }
             _ if !self.has_lost_log(now) => false,
             // The log may have the beginning already, but a message needs a write too.
@@ -88,11 +100,11 @@ impl Tracker {
         if !self.has_lost_log(now) {
             return;
         }
-        for (key, severity) in open_conditions(facts) {
-            let present = self.seen.get(&key).map(|seen| seen.condition.severity);
-            let is_alert = severity >= Severity::Warning && is_local_kind(key.0);
-            if is_alert && present < Some(severity) && self.taken_over.insert(key.clone()) {
-                self.raised.entry(key).or_insert(severity);
+        for (key, open) in facts.open_conditions() {
+            let present = self.seen.get(key).map(|seen| seen.condition.severity);
+            let is_alert = open.severity >= Severity::Warning && is_local_kind(key.0);
+            if is_alert && present < Some(open.severity) && self.taken_over.insert(key.clone()) {
+                self.raised.entry(key.clone()).or_insert(open.severity);
             }
         }
     }
@@ -105,10 +117,9 @@ impl Tracker {
         if self.raised.is_empty() || now < self.started + OUTAGE_KNOWN_WITHIN {
             return changes;
         }
-        let recorded = open_conditions(facts);
         let mut raised = std::mem::take(&mut self.raised);
         raised.retain(|key, severity| {
-            let persists = self.persists((key, *severity), &recorded, now, facts);
+            let persists = self.persists(key, *severity, now, facts);
             if !persists {
                 let seen = self.seen.get(key).map(|seen| &seen.condition);
                 let text = seen.map_or_else(|| end_text(facts, key), eased_text);
@@ -120,15 +131,10 @@ impl Tracker {
         changes
     }
 
-    fn persists(
-        &self,
-        (key, announced): (&Key, Severity),
-        recorded: &BTreeMap<Key, Severity>,
-        now: Instant,
-        facts: &Facts,
-    ) -> bool {
+    fn persists(&self, key: &Key, announced: Severity, now: Instant, facts: &Facts) -> bool {
         let (viewpoint, since) = self.viewpoint;
         let present = self.seen.get(key).map(|seen| seen.condition.severity);
+        let recorded = facts.announced(key);
         let knows_backends = viewpoint != Viewpoint::Stale && now >= since + OUTAGE_KNOWN_WITHIN;
         let is_log_current =
             !matches!(viewpoint, Viewpoint::Survivor | Viewpoint::LeaderWithoutLog);
@@ -136,7 +142,7 @@ impl Tracker {
             ConditionKind::VipDown if !is_log_current => present.is_some(),
             ConditionKind::VipDown => {
                 let is_observed = viewpoint == Viewpoint::Leader || knows_backends;
-                !is_observed || present.is_some() || recorded.get(key) >= Some(&announced)
+                !is_observed || present.is_some() || recorded >= Some(announced)
             }
             ConditionKind::BackendDown if self.awaits_port_down(now, facts, &key.1) => true,
             // The next leader may have yet to log a warning that a leader without a log has raised.
@@ -150,7 +156,7 @@ impl Tracker {
             _ => {
                 !knows_backends
                     || present >= Some(announced)
-                    || (is_log_current && recorded.contains_key(key))
+                    || (is_log_current && recorded.is_some())
             }
         }
     }

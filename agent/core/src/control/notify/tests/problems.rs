@@ -369,6 +369,58 @@ fn the_return_of_quorum_repeats_no_outage_but_reports_a_relapse() {
 }
 
 #[test]
+fn the_return_of_quorum_repeats_neither_the_failure_of_a_server_nor_its_end() {
+    let mut mailbox = Mailbox::without_quorum();
+    mailbox.faults = vec![SERVER];
+    mailbox.raise(SERVER, false);
+    assert_eq!(mailbox.read(0, 60).len(), 1);
+    mailbox.fail_checks();
+    mailbox.raise(QUORUM, true);
+    assert_eq!(mailbox.read(0, 60), ["ended event, still warning b/s"]);
+    assert_eq!(mailbox.change(&[], 2), NOTHING);
+    mailbox.raise(SERVER, true);
+    assert_eq!(mailbox.read(0, 60), ["ended b/s"]);
+}
+
+#[test]
+fn an_end_has_the_dates_of_the_record() {
+    let mut mailbox = Mailbox::new(mail("a"));
+    let start = Timestamp((mailbox.world.now - 12) * 1000);
+    mailbox.world.apply(Command::Record(note(NODE, false)));
+    mailbox.world.now += 20;
+    let end = Timestamp((mailbox.world.now - 3) * 1000);
+    let fault = crate::state::faults::Fault {
+        kind: NodeDown,
+        subject: NODE.1.to_owned(),
+        severity: Warning,
+        machine: NODE.1.to_owned(),
+        backend: String::new(),
+        start,
+        end: Some(end),
+        is_planned: false,
+        is_drill: false,
+        cause: String::new(),
+        devices: None,
+        jobs_cut: 0,
+    };
+    mailbox.world.apply(Command::RecordFaults(vec![fault]));
+    mailbox.world.apply(Command::Record(note(NODE, true)));
+    let mut attempt = loop {
+        mailbox.world.now += 1;
+        if let Some(attempt) = mailbox.world.turn(0).pop() {
+            break attempt;
+        }
+    };
+    mailbox
+        .world
+        .with(0, |n, m| n.brief(&mut attempt, Some(&[]), m));
+    let [News::Ended { since, until, .. }] = attempt.briefing.unwrap().news[..] else {
+        panic!("the message is no single end");
+    };
+    assert_eq!((since, until), (Some(start), end));
+}
+
+#[test]
 fn a_former_survivor_reports_only_the_servers_that_stay_down() {
     let after_checks = |severity| {
         let mut mailbox = Mailbox::without_quorum();
@@ -560,9 +612,9 @@ fn a_warning_waits_while_an_outage_is_being_confirmed() {
     let mut awaits = |world: &mut World, severity| {
         let found = vec![Condition::new(BackendDown, "b", severity, String::new())];
         world.with(0, |_, m| {
-            tracker.step((m.now, m.wall), m.facts, Viewpoint::Leader, found)
-        });
-        tracker.awaits_condition()
+            tracker.step((m.now, m.wall), m.facts, Viewpoint::Leader, found);
+            tracker.awaits_condition(m.facts)
+        })
     };
     assert!(!awaits(&mut world, Warning));
     assert!(awaits(&mut world, Critical));

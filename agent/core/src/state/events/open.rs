@@ -1,0 +1,90 @@
+//! Answers which conditions the event log has announced and not ended.
+
+use super::condition::{ConditionKind, ConditionNote};
+use super::rating::rated;
+use crate::base::time::Timestamp;
+use crate::model::Severity;
+use crate::state::Facts;
+use crate::state::notify::ConditionKey;
+use std::collections::BTreeMap;
+use std::sync::OnceLock;
+
+/// What the event log says about a condition that has not ended.
+#[derive(Debug)]
+pub struct OpenCondition {
+    /// The highest that was announced.
+    pub severity: Severity,
+    /// The time of its first event.
+    pub announced_at: Timestamp,
+    /// The node whose restart has kept its latest event from people.
+    pub restart_of: Option<String>,
+    /// The text of its latest note. Empty if only a check has announced it.
+    pub text: String,
+}
+
+/// Scanning the log for each question would keep an idle node busy.
+#[derive(Debug, Default)]
+pub(super) struct OpenCache(OnceLock<BTreeMap<ConditionKey, OpenCondition>>);
+
+/// The log is copied only to be changed.
+impl Clone for OpenCache {
+    fn clone(&self) -> Self {
+        OpenCache::default()
+    }
+}
+
+impl Facts {
+    pub fn open_conditions(&self) -> &BTreeMap<ConditionKey, OpenCondition> {
+        let cache = &self.events.open.0;
+        cache.get().unwrap_or_else(|| {
+            // The lease thread must not wait for the scan of another thread.
+            let open = scan(self);
+            cache.get_or_init(|| open)
+        })
+    }
+
+    /// The severity at which a condition is open.
+    pub fn announced(&self, key: &ConditionKey) -> Option<Severity> {
+        Some(self.open_conditions().get(key)?.severity)
+    }
+
+    /// The open conditions of one kind, by subject.
+    pub fn open_notes(&self, kind: ConditionKind) -> BTreeMap<&str, ConditionNote<&str>> {
+        let mut notes = BTreeMap::new();
+        for ((_, subject), open) in self.open_conditions().iter().filter(|(k, _)| k.0 == kind) {
+            let note = ConditionNote {
+                kind,
+                subject: subject.as_str(),
+                severity: open.severity,
+                has_ended: false,
+                text: &open.text,
+            };
+            notes.insert(note.subject, note);
+        }
+        notes
+    }
+}
+
+fn scan(facts: &Facts) -> BTreeMap<ConditionKey, OpenCondition> {
+    let mut all = BTreeMap::new();
+    for rated in rated(facts) {
+        let Some(change) = rated.change else { continue };
+        let key = (change.kind, change.subject.to_owned());
+        if change.has_ended {
+            all.remove(&key);
+            continue;
+        }
+        let open = all.entry(key).or_insert(OpenCondition {
+            severity: change.severity,
+            announced_at: rated.event.at,
+            restart_of: None,
+            text: String::new(),
+        });
+        open.severity = open.severity.max(change.severity);
+        open.restart_of = rated.restart_of.map(str::to_owned);
+        if let Some(note) = ConditionNote::of(&rated.event.what) {
+            note.text.clone_into(&mut open.text);
+        }
+    }
+    all
+}
