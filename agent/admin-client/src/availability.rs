@@ -2,16 +2,20 @@
 
 mod csv;
 mod incidents;
+mod servers;
 #[cfg(test)]
 mod tests;
 
 pub use incidents::Incident;
+pub use servers::{ServerReport, devices, fault_label, fault_ms};
 
 use ha_config::month::{Month, zone_name};
 use ha_config::time_text::TimeZone;
-use ha_core::base::units::measured;
-use ha_proto::control::{OutagePeriod, OutagesReply, OutagesRequest, ServiceOutages, StatusReply};
+use ha_proto::control::{
+    Fault, OutagePeriod, OutagesReply, OutagesRequest, ServiceOutages, StatusReply,
+};
 use serde::Serialize;
+use servers::total;
 
 /// The number of months that have a report, including the current one.
 const MONTHS: usize = 13;
@@ -78,6 +82,8 @@ pub struct Report {
     /// Why the agent cannot confirm the data. Empty if it can.
     pub may_be_old: String,
     pub services: Vec<ServiceReport>,
+    /// The servers and nodes that had a fault.
+    pub servers: Vec<ServerReport>,
     #[serde(skip)]
     zone: TimeZone,
 }
@@ -118,14 +124,26 @@ impl Report {
             services: recorded
                 .map(|s| ServiceReport::new(s, bounds.end, status))
                 .collect(),
+            servers: ServerReport::all(reply.faults, &bounds, status),
             zone: scope.zone.clone(),
         }
+    }
+
+    /// The faults of the servers and nodes, either of the drills or all others, oldest first.
+    pub fn faults(&self, of_drills: bool) -> Vec<(&ServerReport, &Fault)> {
+        let mut all = Vec::new();
+        for server in &self.servers {
+            let faults = server.faults.iter().filter(|f| f.is_drill == of_drills);
+            all.extend(faults.map(|fault| (server, fault)));
+        }
+        all.sort_by_key(|(_, fault)| fault.start_ms);
+        all
     }
 
     /// Explains the figures.
     pub fn method(&self) -> String {
         format!(
-            "The month begins and ends at midnight in the time zone {}. Availability is the share of the recorded time in which the service was known to be up, rounded down. Time that no node observed is unknown, and does not count as available. Planned time is the part of the downtime that was caused by a drill, a drain or maintenance.",
+            "The month begins and ends at midnight in the time zone {}. Availability is the share of the recorded time in which the service was known to be up, rounded down. Time that no node observed is unknown, and does not count as available. Planned time is the part of the downtime that was caused by a drill, a drain or maintenance. A server is down from its first failure until it gets clients again, and its devices are those with a sticky session on it.",
             self.time_zone
         )
     }
@@ -167,13 +185,6 @@ impl ServiceReport {
     /// The availability, the number of outages, the downtime, the unknown time, the planned
     /// downtime, and the availability without it.
     pub fn figures(&self) -> [String; 6] {
-        let total = |ms| {
-            if ms == 0 {
-                "none".to_owned()
-            } else {
-                measured(ms)
-            }
-        };
         [
             format!("{}%", self.availability_percent),
             self.outages.to_string(),
@@ -231,6 +242,10 @@ fn is_downtime(period: &OutagePeriod) -> bool {
         PeriodKind::of(period),
         PeriodKind::Removed | PeriodKind::Unknown
     )
+}
+
+pub fn is_drill(period: &OutagePeriod) -> bool {
+    period.cause == "drill"
 }
 
 pub fn length_ms(period: &OutagePeriod) -> u64 {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ha_admin_client::names::event_text;
+use ha_admin_client::names::{event_text, fault_summary};
 use ha_core::base::text::printable;
 use ha_core::model::check::HealthReason;
 use ha_core::state::events::label::label;
@@ -129,10 +129,15 @@ fn show(out: &Output, event: &EventRecord) -> Result<(), Failure> {
         None => format!("  (by {by})"),
     };
     let kind = label(&event.kind);
-    let text = if out.is_terminal() {
-        in_plain_words(event)
-    } else {
-        event.text.clone()
+    let text = match &event.fault {
+        _ if !out.is_terminal() => event.text.clone(),
+        Some(fault) => format!(
+            "{} (began {}, {})",
+            in_plain_words(event),
+            local_time::seconds(fault.start_ms),
+            fault_summary(fault)
+        ),
+        None => in_plain_words(event),
     };
     let text = printable(&text);
     out.line(&format!("{when}  {kind:<19}  {text}{by}"))

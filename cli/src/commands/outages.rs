@@ -1,6 +1,8 @@
 //! `outages`: prints the monthly availability report of `ha-admin-client`.
 
-use ha_admin_client::availability::{NO_HISTORY, PeriodKind, Report, Scope, length_ms};
+use ha_admin_client::availability::{
+    NO_HISTORY, PeriodKind, Report, Scope, devices, fault_label, fault_ms, is_drill, length_ms,
+};
 use ha_config::month::rfc3339;
 use ha_core::base::units::measured;
 use jiff::tz::TimeZone;
@@ -61,7 +63,6 @@ fn print(out: &Output, scope: &Scope, report: &Report) -> Result<(), Failure> {
     if report.services.is_empty() {
         return out.line(NO_HISTORY);
     }
-    let time = |at_ms| rfc3339(at_ms, &scope.zone).replace('T', " ");
     let mut totals = Table::new(&[
         "SERVICE",
         ">AVAILABILITY",
@@ -73,7 +74,10 @@ fn print(out: &Output, scope: &Scope, report: &Report) -> Result<(), Failure> {
         "RECORDED FROM",
         "UNTIL",
     ]);
-    let mut periods = Table::new(&["SERVICE", "TYPE", "START", "END", ">LENGTH", "CAUSE"]);
+    let headings = ["SERVICE", "TYPE", "START", "END", ">LENGTH", "CAUSE"];
+    let mut periods = Table::new(&headings);
+    let mut drills = Table::new(&headings);
+    let mut has_drills = false;
     for service in &report.services {
         let history = &service.history;
         let name = if out.is_terminal() {
@@ -82,30 +86,99 @@ fn print(out: &Output, scope: &Scope, report: &Report) -> Result<(), Failure> {
             &history.service
         };
         let cells = [name.clone()].into_iter().chain(service.figures());
-        let mut until = time(history.until_ms);
+        let mut until = time(history.until_ms, scope);
         if history.is_removed {
             until.push_str(" (removed)");
         }
-        totals.row(cells.chain([time(history.since_ms), until]).map(Cell::from));
+        totals.row(
+            cells
+                .chain([time(history.since_ms, scope), until])
+                .map(Cell::from),
+        );
         for period in &history.periods {
             let cells = [
                 name.clone(),
                 PeriodKind::of(period).label().to_lowercase(),
-                time(period.start_ms),
-                match period.is_ongoing {
-                    true => "ongoing".to_owned(),
-                    false => time(period.end_ms),
-                },
+                time(period.start_ms, scope),
+                end(period.end_ms, period.is_ongoing, scope),
                 measured(length_ms(period)),
                 period.text.clone(),
             ];
-            periods.row(cells.map(Cell::from));
+            has_drills |= is_drill(period);
+            let table = if is_drill(period) {
+                &mut drills
+            } else {
+                &mut periods
+            };
+            table.row(cells.map(Cell::from));
         }
     }
     for table in [totals, periods] {
         out.line("")?;
         out.table(&table, "No outage was recorded.")?;
     }
+    if report.servers.iter().any(|server| server.has_figures()) {
+        for table in [server_totals(report), faults(report, scope, false)] {
+            out.line("")?;
+            out.table(&table, "")?;
+        }
+    }
+    if has_drills || !report.faults(true).is_empty() {
+        out.line("")?;
+        out.line("Drills")?;
+        out.table(&drills, "No service had an outage.")?;
+        out.line("")?;
+        out.table(&faults(report, scope, true), "No server had a fault.")?;
+    }
     out.line("")?;
     out.line(&report.method())
+}
+
+fn server_totals(report: &Report) -> Table {
+    let mut table = Table::new(&[
+        "SERVER",
+        ">FAILURES",
+        ">DOWNTIME",
+        ">PLANNED",
+        ">HANGS",
+        ">HUNG",
+        ">DEVICES",
+        ">JOBS CUT",
+    ]);
+    for server in report.servers.iter().filter(|server| server.has_figures()) {
+        let cells = [server.name.clone()].into_iter().chain(server.figures());
+        table.row(cells.map(Cell::from));
+    }
+    table
+}
+
+fn faults(report: &Report, scope: &Scope, of_drills: bool) -> Table {
+    let mut table = Table::new(&[
+        "SERVER", "TYPE", "START", "END", ">LENGTH", ">DEVICES", "CAUSE",
+    ]);
+    for (server, fault) in report.faults(of_drills) {
+        let cells = [
+            server.name.clone(),
+            fault_label(fault).to_lowercase(),
+            time(fault.start_ms, scope),
+            end(fault.end_ms, fault.is_ongoing, scope),
+            measured(fault_ms(fault)),
+            devices(fault.devices),
+            fault.cause.clone(),
+        ];
+        table.row(cells.map(Cell::from));
+    }
+    table
+}
+
+fn time(at_ms: u64, scope: &Scope) -> String {
+    rfc3339(at_ms, &scope.zone).replace('T', " ")
+}
+
+fn end(at_ms: u64, is_ongoing: bool, scope: &Scope) -> String {
+    if is_ongoing {
+        "ongoing".to_owned()
+    } else {
+        time(at_ms, scope)
+    }
 }

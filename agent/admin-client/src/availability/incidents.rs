@@ -1,6 +1,6 @@
 //! Groups the outages that several services had together.
 
-use super::{PeriodKind, Report, length_ms, runs};
+use super::{PeriodKind, Report, is_drill, length_ms, runs};
 use ha_proto::control::OutagePeriod;
 use std::collections::BTreeMap;
 
@@ -17,6 +17,8 @@ pub struct Incident<'a> {
     /// The most prominent kind among its periods.
     pub kind: PeriodKind,
     pub is_ongoing: bool,
+    /// A drill explains all its periods.
+    pub is_drill: bool,
     /// The time that each service lost, by its index in [`Report::services`].
     pub lost_ms: BTreeMap<usize, u64>,
     /// The different causes, as sentences.
@@ -57,6 +59,7 @@ impl<'a> Incident<'a> {
             end_ms: run[0].start_ms,
             kind,
             is_ongoing: false,
+            is_drill: true,
             lost_ms: BTreeMap::new(),
             causes: Vec::new(),
             began_as: kind,
@@ -79,6 +82,7 @@ impl<'a> Incident<'a> {
             self.end_ms = self.end_ms.max(period.end_ms);
             self.kind = self.kind.max(PeriodKind::of(period));
             self.is_ongoing |= period.is_ongoing;
+            self.is_drill &= is_drill(period);
             if !self.causes.contains(&period.text.as_str()) {
                 self.causes.push(&period.text);
             }

@@ -86,9 +86,66 @@ fn the_csv_has_totals_and_periods_and_no_formula() {
     assert_eq!(
         Vec::from_iter(csv.lines().skip(1)),
         [
-            r#""print","print",total,2026-11-01T00:00:00+00:00,2026-11-02T00:00:00+00:00,2000,0,99.997,,,,0,99.997"#,
-            r#""print","print",outage,2026-11-01T00:00:00+00:00,2026-11-01T00:00:02+00:00,2000,0,,false,"no-server","'=a, ""b""",0,"#,
+            r#""print","print",total,2026-11-01T00:00:00+00:00,2026-11-02T00:00:00+00:00,2000,0,99.997,,,,0,99.997,,,,"#,
+            r#""print","print",outage,2026-11-01T00:00:00+00:00,2026-11-01T00:00:02+00:00,2000,0,,false,"no-server","'=a, ""b""",0,,,,,"#,
         ]
+    );
+}
+
+#[test]
+fn a_server_has_its_downtime_and_hangs_within_the_month_and_drills_apart() {
+    let fault = |kind: &str, start_ms, end_ms, devices| Fault {
+        kind: kind.into(),
+        machine: "node-2".into(),
+        backend: "print".into(),
+        start_ms,
+        end_ms,
+        devices: Some(devices),
+        cause: "=cause".into(),
+        ..Fault::default()
+    };
+    let faults = vec![
+        Fault {
+            jobs_cut: 2,
+            ..fault("server-down", START - DAY, START + 5000, 30)
+        },
+        fault("server-hung", START + 10_000, START + 20_000, 40),
+        fault("server-hung", START + 11_000, START + 22_000, 40),
+        Fault {
+            is_planned: true,
+            ..fault("server-down", START + 30_000, START + 33_000, 50)
+        },
+        Fault {
+            is_drill: true,
+            ..fault("server-down", START + 40_000, START + 49_000, 60)
+        },
+        fault("backend-down", START, START + DAY, 70),
+    ];
+    let reply = OutagesReply {
+        faults,
+        ..OutagesReply::default()
+    };
+    let report = Report::new(&scope("").unwrap(), reply, &StatusReply::default());
+    let figures = report.servers[0].figures().join("|");
+    assert_eq!(figures, "1|8.0 s|3.0 s|1|12.0 s|40|2");
+    assert_eq!(
+        [false, true].map(|drills| report.faults(drills).len()),
+        [3, 1]
+    );
+    let csv = report.csv();
+    let rows = Vec::from_iter(csv.lines());
+    assert!(rows.iter().all(|row| row.split(',').count() == 17), "{csv}");
+    assert!(
+        rows[1].ends_with(r#",8000,,,,,,3000,,"node-2",12000,40,2"#),
+        "{csv}"
+    );
+    assert!(
+        rows[3].ends_with(r#",0,,,false,"server-hung","'=cause",0,,"node-2",12000,40,0"#),
+        "{csv}"
+    );
+    assert!(
+        rows[5].starts_with(r#""print","print on node-2",server-drill,"#),
+        "{csv}"
     );
 }
 

@@ -5,7 +5,9 @@ use super::fields::hidden;
 use super::strip::{anchor, bar, tone};
 use super::{Frame, page, prose, time};
 use crate::form::encoded;
-use ha_admin_client::availability::{Incident, NO_HISTORY, Report, Scope, ServiceReport, months};
+use ha_admin_client::availability::{
+    Incident, NO_HISTORY, Report, Scope, ServiceReport, devices, fault_label, fault_ms, months,
+};
 use ha_config::month::Day;
 use ha_core::base::units::measured;
 use maud::{Markup, html};
@@ -18,6 +20,11 @@ const FIGURES: [&str; 5] = [
     "Planned",
     "Without planned",
 ];
+/// The headings of `ServerReport::figures`.
+const SERVER_FIGURES: [&str; 7] = [
+    "Failures", "Downtime", "Planned", "Hangs", "Hung", "Devices", "Jobs cut",
+];
+/// The rows of one table.
 const INCIDENTS_MAX: usize = 1000;
 /// The number of services, and of causes, that an incident's row lists.
 const LISTED_MAX: usize = 8;
@@ -90,19 +97,88 @@ fn card(service: &ServiceReport, days: &[Day]) -> Markup {
 }
 
 fn incidents(report: &Report) -> Markup {
-    let all = report.incidents();
+    let (drills, others): (Vec<_>, Vec<_>) =
+        report.incidents().into_iter().partition(|i| i.is_drill);
+    let has_drills = !drills.is_empty() || !report.faults(true).is_empty();
     html! {
         section #incidents {
             h2 { "Incidents" }
-            @if all.is_empty() { div.card.empty { p { "No service had an outage." } } } @else {
-                table.plain.stack {
-                    thead { tr { @for name in ["Type", "Start", "Length", "Services", "Cause"] { th scope="col" { (name) } } } }
-                    tbody { @for incident in all.iter().rev().take(INCIDENTS_MAX) { (row(report, incident)) } }
+            @if others.is_empty() { div.card.empty { p { "No service had an outage" @if !drills.is_empty() { " outside a drill" } "." } } }
+            (incident_table(report, &others))
+        }
+        section #server-faults {
+            h2 { "Servers" }
+            (server_table(report))
+            (fault_table(report, false))
+        }
+        @if has_drills {
+            section #drill-faults {
+                h2 { "Drills" }
+                (incident_table(report, &drills))
+                (fault_table(report, true))
+            }
+        }
+    }
+}
+
+fn incident_table(report: &Report, all: &[Incident<'_>]) -> Markup {
+    html! {
+        @if !all.is_empty() {
+            table.plain.stack {
+                (headings(&["Type", "Start", "Length", "Services", "Cause"]))
+                tbody { @for incident in all.iter().rev().take(INCIDENTS_MAX) { (row(report, incident)) } }
+            }
+        }
+        (omitted(all.len(), "incidents"))
+    }
+}
+
+fn server_table(report: &Report) -> Markup {
+    let servers = Vec::from_iter(report.servers.iter().filter(|server| server.has_figures()));
+    html! {
+        @if servers.is_empty() { div.card.empty { p { "No fault of a server or node was recorded." } } } @else {
+            div.two { @for server in servers {
+                section.card.outages {
+                    div.head { h3 { (server.name) @if server.backend.is_empty() { " " span.tag { "node" } } } }
+                    dl { @for (name, figure) in SERVER_FIGURES.iter().zip(server.figures()) { div { dt { (name) } dd { (figure) } } } }
                 }
+            } }
+        }
+    }
+}
+
+fn fault_table(report: &Report, of_drills: bool) -> Markup {
+    let all = report.faults(of_drills);
+    html! {
+        @if !all.is_empty() {
+            table.plain.stack {
+                (headings(&["Type", "Start", "Length", "Server", "Cause"]))
+                tbody { @for (server, fault) in all.iter().rev().take(INCIDENTS_MAX) {
+                    tr {
+                        th scope="row" { (fault_label(fault)) }
+                        td { (time(fault.start_ms)) }
+                        td { (measured(fault_ms(fault))) @if fault.is_ongoing { ", " strong { "ongoing" } } }
+                        td.affected {
+                            strong { (server.name) }
+                            @if fault.devices.is_some() { " " span.when { "(devices: " (devices(fault.devices)) ")" } }
+                        }
+                        td.cause { (prose(&fault.cause)) " " a href=(events_around(fault.start_ms, fault.end_ms)) { "Events" } }
+                    }
+                } }
             }
-            @if all.len() > INCIDENTS_MAX {
-                p.quiet { "The table has the latest " (INCIDENTS_MAX) " of " (all.len()) " incidents. The totals and the CSV export include all of them." }
-            }
+        }
+        (omitted(all.len(), "faults"))
+    }
+}
+
+fn headings(names: &[&str]) -> Markup {
+    html! { thead { tr { @for name in names { th scope="col" { (name) } } } } }
+}
+
+fn omitted(rows: usize, what: &str) -> Markup {
+    html! {
+        @if rows > INCIDENTS_MAX {
+            p.quiet { "The table has the latest " (INCIDENTS_MAX) " of " (rows) " " (what) ". The totals and the CSV export include all of them." }
         }
     }
 }

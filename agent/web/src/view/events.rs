@@ -5,7 +5,7 @@ use super::states::{State, Tone};
 use super::{Frame, age, failover, page, time};
 use crate::form::{Form, encoded};
 use ha_admin_client::csv::BYTE_ORDER_MARK;
-use ha_admin_client::names::{event_text, is_server_title};
+use ha_admin_client::names::{event_text, fault_summary, is_server_title};
 use ha_core::base::text::printable;
 use ha_core::base::units::utc;
 use ha_core::model::Severity;
@@ -147,6 +147,9 @@ pub fn event_row(event: &EventRecord, reports: Option<&[Failover]>, now_ms: u64)
             span.kind title=(printable(&event.kind)) { (label(&event.kind)) }
             div.what {
                 (with_original(event_text(event), "Technical details", &event.text))
+                @if let Some(fault) = &event.fault {
+                    span.line.quiet { "Began at " (time(fault.start_ms)) ", " (fault_summary(fault)) "." }
+                }
                 (failover::report(event, reports))
                 (super::cut_jobs::link(event))
                 @if !event.by.is_empty() { span.line.quiet { "User: " (printable(&event.by)) } }

@@ -144,7 +144,7 @@ fn a_drill_outlives_its_agent_and_a_downloaded_backup_restores_the_cluster() {
     ui.inspect("drill-stored");
     ui.visit("/availability");
     ui.inspect("availability-failovers");
-    ui.follow("#incidents a");
+    ui.follow("#drill-faults a");
     ui.wait_for("main", "The list covers");
     assert!(ui.has(".event.k-holder"));
     for once in [
