@@ -10,7 +10,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 structs! {
-    SharedEvidence { epoch: u64, sequence: u64, servers: BTreeMap<ServerId, SharedServer> }
+    SharedEvidence {
+        epoch: u64,
+        tenure: u64,
+        sequence: u64,
+        servers: BTreeMap<ServerId, SharedServer>,
+    }
     SharedServer {
         failures: BTreeMap<Part, Duration>,
         doubted_for: Option<Duration>,

@@ -119,6 +119,7 @@ fn shared_evidence() -> SharedEvidence {
     }
     SharedEvidence {
         epoch: 7,
+        tenure: 2,
         sequence: 3,
         servers,
     }

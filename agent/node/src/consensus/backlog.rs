@@ -138,11 +138,14 @@ impl<R: Runtime> Consensus<R> {
     pub(crate) fn bind_locally(&self, batch: &[(StickKey, StickEntry)]) {
         let (applied, now) = (self.read(), self.env.clock.expiry_time());
         let max = applied.facts.config.bindings_max;
-        self.backlog.update(|data| {
-            data.bindings.bind(batch, &applied.stick, max, now);
+        self.backlog
+            .update(|data| data.bindings.bind(batch, &applied.stick, max, now));
+        // A former owner has a leader that commits them at once.
+        if !self.carry_over().former_owner.is_finishing() {
+            let mut data = self.backlog.lock();
             data.unshared.bind(batch, &applied.stick, max, now);
-        });
-        self.backlog.has_unshared.notify_one();
+            self.backlog.has_unshared.notify_one();
+        }
     }
 
     /// Queues the report for the leader. A leader that fails may lose it.

@@ -8,7 +8,7 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use ha_core::base::id::NodeId;
 use ha_core::base::version::{CURRENT, RecordVersion};
-use ha_core::control::carry_over::{LIST_WAIT, list_interval};
+use ha_core::control::carry_over::{LIST_WAIT, PERMIT, list_interval};
 use ha_core::control::controller::{Event, SharedEvidence};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -20,7 +20,7 @@ const VERSION: RecordVersion = RecordVersion(7);
 /// The end of one call.
 struct Delivery {
     to: NodeId,
-    /// The message's epoch, if it had nothing against any server.
+    /// The message's tenure, if it had nothing against any server.
     empty_in: Option<u64>,
     /// The evidence of an earlier owner, which may be empty. `None` if the call has failed.
     reply: Option<SharedEvidence>,
@@ -29,15 +29,18 @@ struct Delivery {
 impl<R: Runtime> Consensus<R> {
     /// Runs until the process exits. Each message is complete, so a lost one needs no repair.
     pub(crate) async fn run_shared_evidence(self, driver: DriverHandle) {
-        // The servers that know that nothing fails, and in which epoch. They need no repetition.
+        // The servers that know that nothing fails, with the tenure and the time of that message.
         let mut informed = BTreeMap::new();
         let mut busy = BTreeSet::new();
         let mut calls = FuturesUnordered::new();
         loop {
             if let Some(evidence) = self.own_evidence(&driver).await {
                 for node in self.other_servers() {
-                    let is_known =
-                        evidence.servers.is_empty() && informed.get(&node) == Some(&evidence.epoch);
+                    // Another owner's message may have replaced it, so it is repeated, but seldom.
+                    let is_known = evidence.servers.is_empty()
+                        && informed.get(&node).is_some_and(|&(tenure, at)| {
+                            tenure == evidence.tenure && self.now() < at + PERMIT
+                        });
                     if !is_known
                         && !busy.contains(&node)
                         && let Some(call) = self.send_evidence(node, &evidence)
@@ -47,8 +50,6 @@ impl<R: Runtime> Consensus<R> {
                         calls.push(call);
                     }
                 }
-            } else {
-                informed.clear();
             }
             let mut due = self.env.clock.rest(list_interval(0));
             loop {
@@ -61,7 +62,9 @@ impl<R: Runtime> Consensus<R> {
                 let Some(earlier) = delivery.reply else {
                     continue;
                 };
-                informed.extend(delivery.empty_in.map(|epoch| (delivery.to, epoch)));
+                if let Some(tenure) = delivery.empty_in {
+                    informed.insert(delivery.to, (tenure, self.now()));
+                }
                 if !earlier.servers.is_empty() {
                     driver.send(Event::SharedEvidence(Arc::new(earlier)));
                 }
@@ -93,7 +96,7 @@ impl<R: Runtime> Consensus<R> {
             at: self.address_of(node)?,
         };
         let call = self.env.peers.call(to, Call::Evidence, body, LIST_WAIT);
-        let empty_in = evidence.servers.is_empty().then_some(evidence.epoch);
+        let empty_in = evidence.servers.is_empty().then_some(evidence.tenure);
         Some(Box::pin(async move {
             let reply = call.await.ok().and_then(|body| decode(&body).ok());
             Delivery {
@@ -112,8 +115,8 @@ impl<R: Runtime> Consensus<R> {
     ) -> io::Result<Vec<u8>> {
         let evidence = decode(body)?;
         let now = self.now();
-        let epoch = evidence.epoch;
-        let earlier = driver.ask(move |c| c.earlier_evidence(now, epoch)).await;
+        let tenure = evidence.tenure;
+        let earlier = driver.ask(move |c| c.earlier_evidence(now, tenure)).await;
         driver.send(Event::SharedEvidence(Arc::new(evidence)));
         let earlier = earlier.flatten().unwrap_or_default();
         Ok(ha_format::encode(VERSION, &earlier)?)

@@ -42,6 +42,7 @@ excuses! {
     SURVIVOR_RESTART 1 "exception: a survivor that restarts loses its sticky sessions",
     LATE_MERGE 1 "exception: the sticky sessions of a cut-off survivor arrive late",
     LOST_OWNER 1 "exception: the VIP owner fails before it has reported a failing service",
+    LOST_EVIDENCE 1 "exception: all agents restart while a device waits",
     UNLISTED_JOB 15 "exception: the last list of a failed node lacks a job, or is lost with a second node",
     UNSTORED_MOVE 1 "exception: a full disk or a lost quorum loses a sticky session",
 }

@@ -42,14 +42,11 @@ pub(super) fn on_status(site: &Site, node: usize, conditions: &[Condition]) {
     let lasting_error = site.with(|m| {
         // An agent cannot know what the devices experienced before it started.
         let is_outage = m.truth.witnessed_for[node] > SHOWN_AFTER;
-        let machine = &m.machines[node];
-        let started_at = machine.booted_at.max(machine.agent_down_at.unwrap_or(0));
-        let longest_wait = m.waits.longest_outside_jobs().min(now() - started_at);
-        let error = if !machine.is_connected() {
+        let error = if !m.machines[node].is_connected() {
             None
         } else if is_outage && worst < Some(Severity::Critical) {
             Some("is not CRITICAL while a service fails")
-        } else if longest_wait > SHOWN_AFTER && worst < Some(Severity::Warning) {
+        } else if m.waits.longest_outside_jobs() > SHOWN_AFTER && worst < Some(Severity::Warning) {
             Some("is OK while devices fail")
         } else {
             None
@@ -59,8 +56,26 @@ pub(super) fn on_status(site: &Site, node: usize, conditions: &[Condition]) {
         error.filter(|_| *wrong > tolerated)
     });
     if let Some(error) = lasting_error {
-        site.violate(format!("truth: the status of node-{node} {error}"));
+        let excuse = excuse_for_restart_of_all(site, node);
+        site.violate_unless(excuse, format!("truth: the status of node-{node} {error}"));
     }
+}
+
+/// Evidence is kept in memory, so `node` can time a failure only from its own start.
+fn excuse_for_restart_of_all(site: &Site, node: usize) -> Option<Excuse> {
+    let waits_since = now() - site.with(|m| m.waits.longest_outside_jobs());
+    let has_memory = site
+        .nodes()
+        .any(|other| started_at(site, other) <= waits_since);
+    let is_new = now() <= started_at(site, node) + SHOWN_AFTER + WRONG_STATUSES_MAX * 1000;
+    (is_new && !has_memory).then_some(excuses::LOST_EVIDENCE)
+}
+
+fn started_at(site: &Site, node: usize) -> u64 {
+    if !site.universe.is_started(node) {
+        return now();
+    }
+    site.machine(node, |m| m.booted_at.max(m.agent_down_at.unwrap_or(0)))
 }
 
 /// Demands an open critical alert during an outage. Runs at every tick.

@@ -286,9 +286,9 @@ impl Controller {
             .shared(&context_of!(self), now, &self.findings)
     }
 
-    /// The evidence of an owner before that of `epoch`, if this node has any.
-    pub fn earlier_evidence(&self, now: Instant, epoch: u64) -> Option<SharedEvidence> {
-        self.evidence.earlier(&context_of!(self), now, epoch)
+    /// The evidence of an owner before the one with this `tenure`, if this node has any.
+    pub fn earlier_evidence(&self, now: Instant, tenure: u64) -> Option<SharedEvidence> {
+        self.evidence.earlier(&context_of!(self), now, tenure)
     }
 
     /// The availability by backend name.

@@ -147,9 +147,10 @@ impl Evidence {
         self.next_reviewed = due.iter().nth(REVIEWED_MAX).copied();
         let due = due.into_iter().take(REVIEWED_MAX);
         for place in due.filter_map(|id| placement::of(facts, id)) {
+            let has_report = place.node_id().is_some_and(|n| cx.report_of(n).is_some());
             if reported.contains(&place.id) {
                 self.on_failed(facts, &place, Part::NodeCheck, self.now);
-            } else if has_first_reports {
+            } else if has_report || has_first_reports {
                 self.server(place.id).failures.remove(&Part::NodeCheck);
             }
             // The configuration or an override may have changed.

@@ -7,8 +7,8 @@
 //! ```
 //!
 //! The sender may have been cut off, so no inherited fact becomes a verdict, and the heir tests each
-//! one at once. A server that works refutes it within a round trip, whereas a failure would take
-//! seconds to prove again.
+//! failure at once. A server that works refutes it within a round trip, whereas a failure would take
+//! seconds to prove again. A hang needs an established connection, and lasts until a trial's reply.
 
 use super::Evidence;
 use super::failures::{Failure, PROBE_AFTER, RELATED_WITHIN};
@@ -30,6 +30,8 @@ use std::time::Duration;
 pub struct SharedEvidence {
     /// The sender's Raft term.
     pub epoch: u64,
+    /// Tells one period as the owner from the next, because a survivor can restart in its term.
+    pub tenure: u64,
     /// Orders the messages of one epoch.
     pub sequence: u64,
     pub servers: BTreeMap<ServerId, SharedServer>,
@@ -95,7 +97,7 @@ impl Evidence {
         now: Instant,
         found: &Findings,
     ) -> Option<SharedEvidence> {
-        self.owner_since?;
+        let owner_since = self.owner_since?;
         let mut servers = BTreeMap::<ServerId, SharedServer>::new();
         for (&id, known) in &self.servers {
             let marks = &known.unanswered.marks;
@@ -142,15 +144,16 @@ impl Evidence {
         }
         Some(SharedEvidence {
             epoch: cx.raft.term,
+            tenure: owner_since.0,
             sequence: now.0,
             servers,
         })
     }
 
-    /// What the owner of `epoch` may lack, because it has missed a message or has restarted.
-    pub fn earlier(&self, cx: &Context<'_>, now: Instant, epoch: u64) -> Option<SharedEvidence> {
+    /// What the owner with this `tenure` may lack, because it has missed a message or has restarted.
+    pub fn earlier(&self, cx: &Context<'_>, now: Instant, tenure: u64) -> Option<SharedEvidence> {
         let legacy = self.current_legacy(cx)?;
-        let is_news = legacy.evidence.epoch < epoch && !legacy.evidence.servers.is_empty();
+        let is_news = legacy.evidence.tenure != tenure && !legacy.evidence.servers.is_empty();
         is_news.then(|| legacy.evidence.aged(now - legacy.received_at))
     }
 

@@ -86,9 +86,9 @@ fn late_evidence_condemns_no_server_that_the_owner_has_reached() {
 fn evidence_that_is_overtaken_or_old_is_not_inherited() {
     let failing = failing_owner().shared();
     let recovered = SharedEvidence {
-        epoch: failing.epoch,
         sequence: failing.sequence + 1,
         servers: BTreeMap::new(),
+        ..failing
     };
     let mut next = Site::standby();
     next.receive(&recovered);
@@ -109,11 +109,11 @@ fn a_standby_passes_the_evidence_to_an_owner_that_has_restarted() {
     let mut standby = Site::standby();
     standby.receive(&failing);
     standby.0.wait(3000);
-    let earlier = |epoch| standby.0.c.earlier_evidence(standby.now(), epoch);
-    assert_eq!(earlier(failing.epoch), None);
+    let earlier = |tenure| standby.0.c.earlier_evidence(standby.now(), tenure);
+    assert_eq!(earlier(failing.tenure), None);
     let mut restarted = Site::standby();
     restarted.take_over();
-    restarted.receive(&earlier(failing.epoch + 1).unwrap());
+    restarted.receive(&earlier(restarted.shared().tenure).unwrap());
     assert_eq!(restarted.outage_age(), Some(Duration::from_secs(10)));
 }
 
@@ -138,6 +138,7 @@ fn a_silence_counts_for_a_former_owner_but_not_against_a_machine_that_answers() 
     };
     let evidence = SharedEvidence {
         epoch: 6,
+        tenure: 1,
         sequence: 1,
         servers: SERVERS.map(|id| (id, overdue.clone())).into(),
     };
