@@ -113,9 +113,14 @@ fn print(out: &Output, scope: &Scope, report: &Report) -> Result<(), Failure> {
             table.row(cells.map(Cell::from));
         }
     }
+    let none = if has_drills {
+        "No outage was recorded outside a drill."
+    } else {
+        "No outage was recorded."
+    };
     for table in [totals, periods] {
         out.line("")?;
-        out.table(&table, "No outage was recorded.")?;
+        out.table(&table, none)?;
     }
     if report.servers.iter().any(|server| server.has_figures()) {
         for table in [server_totals(report), faults(report, scope, false)] {

@@ -39,6 +39,10 @@ impl ServerReport {
                 continue;
             }
             fault.is_ongoing &= fault.end_ms < month.end;
+            // A fault cuts its jobs when it begins, and two months must not both count them.
+            if fault.start_ms < month.start {
+                fault.jobs_cut = 0;
+            }
             fault.start_ms = fault.start_ms.max(month.start);
             fault.end_ms = fault.end_ms.min(month.end);
             let key = (fault.machine.clone(), fault.backend.clone());

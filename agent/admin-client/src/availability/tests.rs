@@ -106,13 +106,14 @@ fn a_server_has_its_downtime_and_hangs_within_the_month_and_drills_apart() {
     };
     let faults = vec![
         Fault {
-            jobs_cut: 2,
+            jobs_cut: 7,
             ..fault("server-down", START - DAY, START + 5000, 30)
         },
         fault("server-hung", START + 10_000, START + 20_000, 40),
         fault("server-hung", START + 11_000, START + 22_000, 40),
         Fault {
             is_planned: true,
+            jobs_cut: 2,
             ..fault("server-down", START + 30_000, START + 33_000, 50)
         },
         Fault {

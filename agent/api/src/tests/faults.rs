@@ -6,7 +6,8 @@ use crate::test_cluster::PausedClock;
 use ha_core::base::time::Timestamp;
 use ha_core::control::conditions::ConditionKind;
 use ha_core::control::outage_history::periods;
-use ha_core::state::command::Command;
+use ha_core::model::AdminState;
+use ha_core::state::command::{AdminChange, AdminTarget, Command};
 use ha_core::state::faults::Fault;
 use ha_core::state::outage_history::{Evidence, Service, ServiceState, Span};
 use ha_core::state::stick::{StickEntry, StickKey};
@@ -73,6 +74,18 @@ async fn commit(cluster: &TestCluster, command: Command) {
         .await
         .unwrap()
         .unwrap();
+}
+
+fn set_admin(node: ha_core::base::id::NodeId, state: AdminState) -> Command {
+    Command::SetAdmin {
+        target: AdminTarget::Node(node),
+        order: AdminChange {
+            state,
+            ..AdminChange::default()
+        },
+        force: true,
+        seen: None,
+    }
 }
 
 /// Gives each server this many sticky clients.
@@ -211,6 +224,43 @@ async fn an_isolated_node_blames_no_other() {
     let blamed = Vec::from_iter(blamed.filter(|machine| !machine.is_empty()));
     assert_eq!(blamed, ["node-3"; 2], "{faults:#?}");
     assert!(faults.iter().all(|fault| !fault.is_ongoing), "{faults:#?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_starts_without_a_network_blames_no_other() {
+    let mut cluster = TestCluster::start(3, SITE).await;
+    after(10).await;
+    cluster.kill(3).await;
+    after(20).await;
+    cluster.isolate(3);
+    cluster.start_agent(3).await;
+    after(40).await;
+    cluster.heal();
+    after(40).await;
+    let faults = report(&cluster, 3).await.faults;
+    let lost = faults.iter().filter(|fault| fault.kind == "node-down");
+    let lost = Vec::from_iter(lost.map(|fault| fault.subject.as_str()));
+    assert_eq!(lost, ["node-3"], "{faults:#?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_machine_that_is_late_from_its_maintenance_fails_only_from_its_end() {
+    let mut cluster = TestCluster::start(3, SITE).await;
+    let node = cluster.consensus(3).me();
+    commit(&cluster, set_admin(node, AdminState::Maintenance)).await;
+    let off = after(10).await;
+    cluster.kill(3).await;
+    let due = after(600).await;
+    commit(&cluster, set_admin(node, AdminState::Ready)).await;
+    after(30).await;
+    let mut faults = report(&cluster, 1).await.faults;
+    faults.retain(|fault| fault.kind == "node-down");
+    let [planned, late] = &faults[..] else {
+        panic!("{faults:#?}");
+    };
+    assert!(planned.is_planned && !late.is_planned, "{faults:#?}");
+    assert_near(planned.start_ms, off);
+    assert_near(late.start_ms, due);
 }
 
 #[tokio::test(start_paused = true)]

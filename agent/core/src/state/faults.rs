@@ -155,8 +155,12 @@ impl Faults {
 
     /// The fault of a condition that has not ended.
     pub fn open(&self, kind: ConditionKind, subject: &str) -> Option<&Fault> {
-        let latest = self.kept[self.places((kind, subject))].last()?;
-        latest.end.is_none().then_some(latest)
+        self.latest(kind, subject).filter(|f| f.end.is_none())
+    }
+
+    pub fn latest(&self, kind: ConditionKind, subject: &str) -> Option<&Fault> {
+        let latest = self.kept[self.places((kind, subject))].last();
+        latest.map(Arc::as_ref)
     }
 
     /// The fault whose beginning was announced at that time.

@@ -107,6 +107,8 @@ struct Seen {
     since: Instant,
     /// When it reached its present severity.
     steady_since: Instant,
+    /// When it reached its present phase.
+    phase_since: Instant,
     first: Timestamp,
     last: Instant,
 }
@@ -231,7 +233,9 @@ impl Tracker {
             let before = self.seen.get(&key);
             let no_worse = before.filter(|s| condition.severity <= s.condition.severity);
             let same = before.filter(|s| condition.severity == s.condition.severity);
+            let same_phase = before.filter(|s| condition.phase == s.condition.phase);
             let seen = Seen {
+                phase_since: same_phase.map_or(now, |s| s.phase_since),
                 steady_since: same.map_or(now, |s| s.steady_since),
                 since: no_worse.map_or(now, |s| s.since),
                 first: before.map_or(condition.began.unwrap_or(wall), |s| s.first),

@@ -18,8 +18,6 @@ pub struct OpenCondition {
     pub announced_at: Timestamp,
     /// The node whose restart has kept its latest event from people.
     pub restart_of: Option<String>,
-    /// The text of its latest note. Empty if only a check has announced it.
-    pub text: String,
 }
 
 /// Scanning the log for each question would keep an idle node busy.
@@ -48,20 +46,13 @@ impl Facts {
         Some(self.open_conditions().get(key)?.severity)
     }
 
-    /// The open conditions of one kind, by subject.
+    /// The latest note of each open condition of one kind, by subject. This rates no event, so the
+    /// lease thread may call it.
     pub fn open_notes(&self, kind: ConditionKind) -> BTreeMap<&str, ConditionNote<&str>> {
-        let mut notes = BTreeMap::new();
-        for ((_, subject), open) in self.open_conditions().iter().filter(|(k, _)| k.0 == kind) {
-            let note = ConditionNote {
-                kind,
-                subject: subject.as_str(),
-                severity: open.severity,
-                has_ended: false,
-                text: &open.text,
-            };
-            notes.insert(note.subject, note);
-        }
-        notes
+        let notes = self.known_events().filter_map(|e| e.what.condition(kind));
+        let mut latest: BTreeMap<_, _> = notes.map(|note| (note.subject, note)).collect();
+        latest.retain(|_, note| !note.has_ended);
+        latest
     }
 }
 
@@ -78,13 +69,9 @@ fn scan(facts: &Facts) -> BTreeMap<ConditionKey, OpenCondition> {
             severity: change.severity,
             announced_at: rated.event.at,
             restart_of: None,
-            text: String::new(),
         });
         open.severity = open.severity.max(change.severity);
         open.restart_of = rated.restart_of.map(str::to_owned);
-        if let Some(note) = ConditionNote::of(&rated.event.what) {
-            note.text.clone_into(&mut open.text);
-        }
     }
     all
 }

@@ -29,6 +29,7 @@ impl NewGeneration<'_> {
     /// failed check takes a server down. Also carries the hook rollouts over.
     pub fn prepare(&self, facts: &mut Facts) {
         self.carry_hook_turns(facts);
+        Arc::make_mut(&mut facts.faults).end_all(self.data_from);
         Arc::make_mut(&mut facts.health).retain(|_, health| !health.up);
         let owner = facts.owner.as_ref().map(|h| facts.node_name(h.node));
         let subject = FailoverSubject::Owner {

@@ -82,7 +82,9 @@ impl Tracker {
             (ServerHung, _) if is_survivor => is_unannounced,
             // The alert about the quorum covers the servers of the nodes that are missing.
             (ServerDown, _) if is_survivor => {
-                let has_failed = seen.condition.phase == ServerPhase::Failed;
+                // The agent of a returning machine answers before its application does.
+                let has_failed = seen.condition.phase == ServerPhase::Failed
+                    && now >= seen.phase_since + RESTART;
                 is_unannounced && has_failed && seen.condition.is_verdict
             }
             _ if !self.has_lost_log(now) => false,

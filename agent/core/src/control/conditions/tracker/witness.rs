@@ -9,6 +9,7 @@
 
 use super::{CLEAR_AFTER, EASED_AFTER, Key, RESTART, Seen, Tracker, Viewpoint};
 use crate::base::time::{Instant, Timestamp};
+use crate::base::units::millis;
 use crate::control::conditions::description::{Devices, describe};
 use crate::control::conditions::{Condition, ConditionKind, ServerPhase};
 use crate::control::failover_report::ClockReading;
@@ -36,13 +37,33 @@ pub enum Sign {
 #[derive(Debug)]
 struct Course {
     start: Timestamp,
-    /// The end of its predecessor, which was more severe.
-    not_before: Timestamp,
+    /// The earliest possible start, once the record has been consulted.
+    not_before: Option<Timestamp>,
+    /// The last step found it below a warning, so it was planned or harmless.
+    is_mild: bool,
     last_sign: Instant,
     /// The end of the fault, unless it shows again.
     gone_at: Option<Timestamp>,
     is_counted: bool,
     devices: Option<u32>,
+}
+
+impl Course {
+    /// Keeps the start from reaching back into what is recorded. With a clock that is far behind, one
+    /// report would otherwise absorb every fault of its subject since then.
+    fn limit_by(&mut self, known: &Faults, (kind, subject): &Key) {
+        let earliest = known.latest(*kind, subject).map(|latest| {
+            let backdated = Timestamp(latest.start.0.saturating_sub(millis(EASED_AFTER)));
+            latest.end.unwrap_or(backdated)
+        });
+        let not_before = self.not_before.get_or_insert(earliest.unwrap_or_default());
+        self.start = self.start.max(*not_before);
+    }
+
+    fn begin_again(&mut self, at: Timestamp) {
+        self.not_before = Some(at);
+        self.start = at;
+    }
 }
 
 #[derive(Debug, Default)]
@@ -58,7 +79,8 @@ impl Witness {
     fn note(&mut self, key: Key, start: Timestamp, now: Instant) -> &mut Course {
         let course = self.courses.entry(key).or_insert(Course {
             start,
-            not_before: Timestamp(0),
+            not_before: None,
+            is_mild: false,
             last_sign: now,
             gone_at: None,
             is_counted: false,
@@ -66,7 +88,7 @@ impl Witness {
         });
         // The drift of the wall clock must not cause a report in every step.
         if start + STEP_EVERY / 10 < course.start {
-            course.start = start.max(course.not_before);
+            course.start = start.max(course.not_before.unwrap_or_default());
         }
         course.last_sign = now;
         course.gone_at = None;
@@ -183,14 +205,22 @@ impl Tracker {
             if !ConditionKind::TRACKED.contains(&key.0) || condition.phase == ServerPhase::Serving {
                 continue;
             }
-            let start = self.first_failure(key, condition, now, facts);
+            let start = self.first_failure(key, condition, now, facts, &known);
             let fault = known.open(key.0, &key.1);
             let eased = fault.filter(|fault| is_outlived(fault, seen, now.boot, facts));
             let severity = self.severity_to_report(key, seen, now.boot, facts);
             let course = self.witness.note(key.clone(), start, now.boot);
-            if let Some(fault) = eased {
-                course.not_before = now.wall_at(seen.steady_since).max(fault.start);
-                course.start = course.not_before;
+            course.limit_by(&known, key);
+            // The time in which it was planned or harmless is no part of the failure that follows.
+            let was_mild = fault.map_or(course.is_mild, |f| f.severity < Severity::Warning);
+            course.is_mild = condition.severity < Severity::Warning;
+            let has_risen = was_mild && !course.is_mild;
+            let changed_at = now.wall_at(seen.steady_since);
+            if has_risen && fault.is_none() {
+                course.begin_again(changed_at);
+            }
+            if let Some(fault) = eased.or(fault.filter(|_| has_risen)) {
+                course.begin_again(changed_at.max(fault.start));
                 let end = Some(course.start);
                 reports.push(Fault {
                     end,
@@ -229,6 +259,7 @@ impl Tracker {
         condition: &Condition,
         now: ClockReading,
         facts: &Facts,
+        known: &Faults,
     ) -> Timestamp {
         let courses = &self.witness.courses;
         let estimate = now.wall_at(now.boot.saturating_sub(self.noticed_after(key.0)));
@@ -237,6 +268,7 @@ impl Tracker {
         // A fault that was announced under an older record version has no entry yet.
         if let Some(open) = facts.open_conditions().get(key)
             && self.viewpoint.0.leads()
+            && known.latest(key.0, &key.1).is_none()
         {
             start = start.min(open.announced_at);
         }
@@ -290,10 +322,11 @@ impl Tracker {
         let key = (ConditionKind::NodeDown, node);
         let noticed_after = self.noticed_after(ConditionKind::QuorumLost);
         let estimate = now.wall_at(now.boot.saturating_sub(noticed_after));
-        let known = self.witness.courses.get(&key).map(|course| course.start);
+        let noted = self.witness.courses.get(&key).map(|course| course.start);
         let course = self
             .witness
-            .note(key.clone(), known.unwrap_or(estimate), now.boot);
+            .note(key.clone(), noted.unwrap_or(estimate), now.boot);
+        course.limit_by(&facts.faults, &key);
         let start = course.start;
         // By then, a leader that has lost only this node has logged that.
         if now.wall >= start + RESTART + self.settles_in() + noticed_after {
@@ -321,7 +354,9 @@ impl Tracker {
         };
         let later = facts.events.kept().filter(|event| event.at >= lost_at);
         let mut absences = later.filter_map(|e| e.what.condition(ConditionKind::NodeDown));
-        if absences.any(|note| note.subject == self.me && !note.has_ended) {
+        // A node that has started without a network was reported before its own loss began.
+        let is_absent = facts.announced(&(ConditionKind::NodeDown, self.me.clone()));
+        if is_absent.is_some() || absences.any(|note| note.subject == self.me) {
             let pending = &mut self.witness.pending.kept;
             pending.retain(|fault| fault.kind == ConditionKind::QuorumLost);
             let courses = &mut self.witness.courses;
