@@ -43,6 +43,11 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         let path = format!(".ha.control.v1.{field}");
         config = config.field_attribute(path, "#[serde(skip_serializing)]");
     }
+    // `ha-cli history` prints its whole reply, and never asks for these.
+    for field in ["devices", "contacts"] {
+        let path = format!(".ha.control.v1.JournalReply.{field}");
+        config = config.field_attribute(path, "#[serde(skip_serializing)]");
+    }
     config.compile_fds(files)?;
     Ok(())
 }

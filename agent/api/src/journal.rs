@@ -1,17 +1,24 @@
 //! Searches the connection history and erases clients from it. A query is recorded in the event log
 //! before it is answered.
 
+mod contacts;
+
+pub(crate) use contacts::ClusterContacts;
+
 use crate::context::{Context, Destination};
 use crate::error::RequestError;
 use crate::validate::network;
 use crate::work_queue::WorkQueue;
-use ha_connection_history::{EntryPosition, JournalFilter, JournalMatch, search};
+use ha_connection_history::{
+    Contact, ContactGap, Contacts, EntryPosition, JournalFilter, JournalMatch, search,
+};
 use ha_core::base::sync::lock;
 use ha_core::base::time::{Instant, Timestamp};
 use ha_core::control::controller::Controller;
 use ha_core::state::command::Command;
 use ha_proto::control as pb;
 use std::collections::{BTreeMap, VecDeque};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -43,6 +50,8 @@ pub struct LocalJournal {
     errors: Mutex<[Option<String>; 2]>,
     lost: [AtomicU64; 2],
     erased: AtomicU64,
+    /// Locked while the disk is read, so only by low-priority threads.
+    contacts: Mutex<Contacts>,
 }
 
 impl LocalJournal {
@@ -59,6 +68,7 @@ impl LocalJournal {
             errors: Mutex::default(),
             lost: Default::default(),
             erased: AtomicU64::new(0),
+            contacts: Mutex::default(),
         })
     }
 
@@ -115,6 +125,32 @@ impl LocalJournal {
 
     pub fn set_erased(&self, up_to: u64) {
         self.erased.store(up_to, Relaxed);
+    }
+
+    /// Brings the summary by client up to date. The first call reads the whole history.
+    pub fn update_contacts(&self) -> io::Result<()> {
+        lock(&self.contacts).update(&self.dir, self.life)
+    }
+
+    /// Returns the current summary by client. Blocks on the disk.
+    fn contacts(&self) -> io::Result<pb::NodeContacts> {
+        self.update_contacts()?;
+        let cannot_write = lock(&self.errors)[SessionOutput::Journal as usize].is_some();
+        let contacts = lock(&self.contacts);
+        let gap = match contacts.gap() {
+            Some(ContactGap::Masked) => "its connection history has networks instead of addresses",
+            Some(ContactGap::TooManyClients) => "its connection history has too many clients",
+            None if cannot_write => "it cannot write its connection history",
+            None => "",
+        };
+        let clients = contacts.iter().map(|(client, all)| pb::ClientContacts {
+            client: client.to_string(),
+            servers: all.iter().map(server_contact).collect(),
+        });
+        Ok(pb::NodeContacts {
+            clients: clients.collect(),
+            gap: gap.to_owned(),
+        })
     }
 }
 
@@ -218,12 +254,20 @@ impl JournalService {
         })
     }
 
-    /// Searches this node's history, newest first.
+    /// Searches this node's history, newest first, or summarises it for the list of devices.
     pub(crate) async fn journal_of_node(
         &self,
         r: pb::JournalRequest,
     ) -> Result<pb::JournalReply, RequestError> {
         let here = self.local.clone();
+        if r.devices.is_some() {
+            let place = self.queue.reserve(true)?;
+            let (contacts, _place) = self.queue.run(place, move || here.contacts()).await?;
+            return Ok(pb::JournalReply {
+                contacts: Some(contacts.map_err(unreadable)?),
+                ..pb::JournalReply::default()
+            });
+        }
         let wanted = search_filter(&r)?;
         let after = (!r.after.is_empty()).then(|| r.after.parse::<EntryPosition>());
         let after = after.transpose().map_err(|()| invalid_cursor(&r.after))?;
@@ -231,9 +275,7 @@ impl JournalService {
         let place = self.queue.reserve(true)?;
         let look = move || search(&here.dir, here.life, &wanted, after, limit);
         let (page, _place) = self.queue.run(place, look).await?;
-        let page = page.map_err(|e| {
-            RequestError::internal(format!("cannot read the connection history: {e}"))
-        })?;
+        let page = page.map_err(unreadable)?;
         let more = if page.more { "more" } else { "" };
         let node = &self.cx.member.name;
         let sessions = page.found.into_iter().map(|f| session(f, node));
@@ -285,6 +327,17 @@ impl JournalService {
             let done = self.cx.propose("", Command::Erased { up_to }).await;
             tracing::debug!(up_to, ?done, "erasure completed on all nodes");
         }
+    }
+}
+
+fn unreadable(error: io::Error) -> RequestError {
+    RequestError::internal(format!("cannot read the connection history: {error}"))
+}
+
+fn server_contact(contact: &Contact) -> pb::ServerContact {
+    pb::ServerContact {
+        server: contact.server.as_deref().unwrap_or_default().to_owned(),
+        at_ms: contact.at.0,
     }
 }
 

@@ -250,6 +250,11 @@ impl<'a> BlockReader<'a> {
         }
     }
 
+    /// The end of the block that was returned last.
+    pub(crate) const fn offset(&self) -> usize {
+        self.at
+    }
+
     /// The block at the current offset, if there is a valid one.
     fn here(&mut self) -> Option<(u32, &'a [u8])> {
         let rest = self.bytes.get(self.at..)?;

@@ -1,7 +1,7 @@
 //! Records of finished sessions: the connection history and the session log.
 //!
 //! ```text
-//!   JournalEntry --> Journal::write --> files of blocks, limited in size and age --> search
+//!   JournalEntry --> Journal::write --> files of blocks, limited in size and age --> search, Contacts
 //!   LogLine -------> SessionLog::write --> a file, syslog or journald
 //! ```
 //!
@@ -12,12 +12,14 @@
 #![forbid(unsafe_code)]
 
 mod block;
+mod contacts;
 mod files;
 mod log;
 mod rotating_file;
 mod search;
 mod writer;
 
+pub use contacts::{Contact, ContactGap, Contacts};
 pub use log::{LogTarget, SessionLog, SyslogAddress, SyslogTag};
 pub use rotating_file::{RotatingFile, Rotation};
 pub use search::{

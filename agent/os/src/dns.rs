@@ -1,5 +1,9 @@
 //! Resolves host names with the system resolver, so the hosts file and search domains apply.
 
+mod reverse;
+
+pub use reverse::{HostName, ReverseDns};
+
 use std::io;
 use std::net::{IpAddr, ToSocketAddrs as _};
 use std::time::Duration;

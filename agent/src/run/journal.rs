@@ -1,11 +1,12 @@
-//! The threads that write the connection history and the session log.
+//! The threads that write the connection history and the session log, and summarise the history.
 //!
 //! ```text
 //!   proxy --JournalEntry--> ha-journal ----> data_dir/journal (also applies erasures)
 //!   proxy --LogLine-------> ha-log-lines --> the target of `log`
+//!   data_dir/journal -----> ha-contacts ---> each client's last contacts, in memory
 //! ```
 //!
-//! Both run at low priority and independently, and nothing waits for them.
+//! All run at low priority and independently, and nothing waits for them.
 
 use ha_api::Consensus;
 use ha_api::journal::{LocalJournal, SessionOutput};
@@ -23,9 +24,9 @@ use ha_os::{boot_now, expiry_now};
 use ha_proxy::{OutboxReader, SessionFeeds};
 use std::io;
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::SeqCst;
+use std::sync::{Arc, Weak};
 use std::thread::{Builder, JoinHandle};
 use std::time::Duration;
 
@@ -37,7 +38,9 @@ const AGAIN: Duration = Duration::from_secs(1);
 const ERROR_LASTS: Duration = Duration::from_secs(10);
 /// Delay before an erasure, so that queued entries of those clients are included.
 const SETTLES: Duration = Duration::from_secs(1);
-/// How long shutdown waits for both threads.
+/// How often the summary by client catches up with the history.
+const SUMMARISE_EVERY: Duration = Duration::from_secs(60);
+/// How long shutdown waits for both writers.
 const END_WITHIN: Duration = Duration::from_secs(1);
 /// The file in the history's directory that records the last completed erasure.
 const ERASED: &str = "erased";
@@ -82,6 +85,11 @@ impl Writers {
                 .name("ha-log-lines".to_owned())
                 .spawn(move || lines.run(&ends))?,
         ];
+        // It only reads, so a shutdown does not wait for it.
+        let summarised = Arc::downgrade(local);
+        Builder::new()
+            .name("ha-contacts".to_owned())
+            .spawn(move || summarise(&summarised))?;
         Ok(Writers { ending, threads })
     }
 
@@ -95,6 +103,19 @@ impl Writers {
             }
         };
         tokio::time::timeout(END_WITHIN, ended).await.ok();
+    }
+}
+
+/// Keeps the summary current, so that a query has little left to read, and so that erased and
+/// expired clients leave the memory even if nobody asks.
+fn summarise(local: &Weak<LocalJournal>) {
+    lower_thread_priority();
+    while let Some(updated) = local.upgrade().map(|local| local.update_contacts()) {
+        if let Err(error) = updated {
+            // A query reports the error to its user.
+            tracing::debug!(%error, "connection history not summarised");
+        }
+        std::thread::sleep(SUMMARISE_EVERY);
     }
 }
 

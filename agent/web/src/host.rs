@@ -6,6 +6,7 @@ use ha_core::base::time::{Instant, Timestamp};
 use ha_core::model::directory::{Directory, Sid};
 use ha_core::state::request::RequestId;
 use ha_core::state::trust::Access;
+use ha_os::dns::ReverseDns;
 use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -121,6 +122,8 @@ pub trait Host: Send + Sync + 'static {
     fn cluster_name(&self) -> String;
     /// Returns each node's name and the URL of its web UI, if the cluster has enabled it.
     fn node_urls(&self) -> Vec<(String, String)>;
+    /// Returns the resolver for the names of devices.
+    fn reverse_dns(&self) -> &ReverseDns;
     /// Returns random bytes, or `None` if the system's generator fails.
     fn random(&self) -> Option<[u8; 32]>;
     /// Returns the SHA-256 digest of `bytes`.

@@ -77,6 +77,7 @@ pub const TABLE: &[(&str, &str, Handler, Option<Access>)] = &[
     ),
     ("GET", "/nodes/*", Handler::Screen(ScreenKind::Node), VIEWER),
     ("GET", "/clients", page!(clients::show), VIEWER),
+    ("GET", "/clients.csv", page!(clients::csv), VIEWER),
     ("GET", "/availability", page!(availability::show), VIEWER),
     ("GET", "/availability.csv", page!(availability::csv), VIEWER),
     ("GET", "/events", Handler::Events, VIEWER),

@@ -7,6 +7,7 @@ use futures_util::future::BoxFuture;
 use ha_core::base::time::{Instant, Timestamp};
 use ha_core::state::request::RequestId;
 use ha_core::state::trust::Access;
+use ha_os::dns::{HostName, ReverseDns};
 use ha_proto::control::*;
 use http_body_util::{BodyExt as _, Full};
 use prost::Message;
@@ -25,6 +26,7 @@ pub const NOW: u64 = 1_800_000_000_000;
 pub struct MockAgent {
     elapsed: Mutex<Duration>,
     random_counter: Mutex<u64>,
+    reverse_dns: ReverseDns,
     /// The names of the methods called, in order.
     pub calls: Arc<Mutex<Vec<String>>>,
     pub status: Arc<Mutex<StatusReply>>,
@@ -185,6 +187,7 @@ impl MockAgent {
         Arc::new(MockAgent {
             elapsed: Mutex::default(),
             random_counter: Mutex::default(),
+            reverse_dns: ReverseDns::with(|_| HostName::Found("=<b>printer".into())),
             calls: Arc::default(),
             status: Arc::new(Mutex::new(cluster())),
             revoked: Arc::default(),
@@ -272,6 +275,21 @@ fn offers() -> OffersReply {
         ..NodeOffers::default()
     };
     OffersReply { nodes: vec![node] }
+}
+
+fn devices(last_contact_ms: u64, previous: &[&str]) -> DevicesReply {
+    let device = Device {
+        client: "10.0.7.21".into(),
+        servers: vec!["ts/primary-1".into()],
+        open: 0,
+        last_contact_ms,
+        previous_servers: previous.iter().map(|path| path.to_string()).collect(),
+    };
+    DevicesReply {
+        devices: vec![device],
+        total: 1,
+        ..DevicesReply::default()
+    }
 }
 
 fn reply(method: &str, status: &StatusReply) -> Vec<u8> {
@@ -384,7 +402,9 @@ fn reply(method: &str, status: &StatusReply) -> Vec<u8> {
         }
         .encode_to_vec(),
 "WebUiStatus" => WebUiStatusReply { enabled: true, ca_certificate: "-----BEGIN CERTIFICATE-----".into(), ..WebUiStatusReply::default() }.encode_to_vec(),
+        "Devices" => devices(0, &[]).encode_to_vec(),
         "Journal" => JournalReply {
+            devices: Some(devices(NOW - 60_000, &["ts/primary-2"])),
             sessions: vec![JournalSession {
                 client: "10.0.7.21".into(),
                 server: "ts/primary-2".into(),
@@ -472,6 +492,9 @@ impl Host for MockAgent {
         content: Vec<u8>,
     ) -> BoxFuture<'_, Result<Vec<u8>, tonic::Status>> {
         Box::pin(async { Ok(content) })
+    }
+    fn reverse_dns(&self) -> &ReverseDns {
+        &self.reverse_dns
     }
     fn cluster_name(&self) -> String {
         self.status.lock().unwrap().cluster.clone()

@@ -28,13 +28,13 @@ fn mock_state() -> MockState {
     };
     MockState {
         journal: JournalReply {
-            cut_jobs: Vec::new(),
             sessions: vec![session, nowhere],
             next: "node-2=1.7".into(),
             silent: vec![JournalSilence {
                 node: "node-3".into(),
                 why: "no answer within 4s".into(),
             }],
+            ..JournalReply::default()
         },
         ..MockState::default()
     }

@@ -1,12 +1,14 @@
 //! Lists and closes sessions, and publishes the signed endpoint list of a frontend.
 
-use super::devices::{self, DeviceQuery, Usage};
+use super::devices::{self, DeviceQuery, History, Usage};
 use super::{carried, sticky};
 use crate::context::Context;
 use crate::direct::remote::{DirectSessions, merge};
 use crate::error::RequestError;
+use crate::journal::ClusterContacts;
 use crate::validate::{client_address, network, optional, server_id, sessions_limit};
 use crate::work_queue::WorkQueue;
+use ha_core::base::time::Timestamp;
 use ha_core::model::ForwardMode;
 use ha_core::routing::endpoints;
 use ha_core::routing::proxy_stats::{SessionFilter, SessionInfo};
@@ -20,7 +22,8 @@ use std::sync::Arc;
 /// Direct connections in the reply of `whereis`.
 const WHEREIS_MAX: u32 = 100;
 /// Default and largest number of devices per reply.
-const DEVICES_MAX: u32 = 1000;
+const DEVICES: u32 = 1000;
+const DEVICES_MAX: u32 = 50_000;
 /// The proxied sessions that one list of devices examines.
 const EXAMINED_MAX: usize = 200_000;
 
@@ -68,16 +71,41 @@ impl SessionService {
         &self,
         r: pb::DevicesRequest,
     ) -> Result<pb::DevicesReply, RequestError> {
+        self.list_devices(r, None).await
+    }
+
+    /// Adds what the connection history knows. The caller has audited the query.
+    pub(crate) async fn devices_with_history(
+        &self,
+        r: pb::JournalRequest,
+        wanted: pb::JournalDevices,
+        contacts: ClusterContacts,
+    ) -> Result<pb::DevicesReply, RequestError> {
+        let list = pb::DevicesRequest {
+            network: r.client,
+            server: r.server,
+            offset: wanted.offset,
+            limit: r.limit,
+        };
+        let since = wanted.absent_since_ms;
+        let history = History {
+            contacts,
+            absent_since: (since > 0).then_some(Timestamp(since)),
+        };
+        self.list_devices(list, Some(history)).await
+    }
+
+    async fn list_devices(
+        &self,
+        r: pb::DevicesRequest,
+        history: Option<History>,
+    ) -> Result<pb::DevicesReply, RequestError> {
         let cx = &self.cx;
         let may_be_old = cx.staleness().await?;
         let facts = cx.consensus.facts();
-        let limit = if r.limit == 0 { DEVICES_MAX } else { r.limit };
-        let query = DeviceQuery {
-            network: optional(&r.network, network)?,
-            server: optional(&r.server, |name| server_id(&facts, name))?,
-            offset: r.offset as usize,
-            limit: limit.min(DEVICES_MAX) as usize,
-        };
+        let limit = if r.limit == 0 { DEVICES } else { r.limit };
+        let network = optional(&r.network, network)?;
+        let server = optional(&r.server, |name| server_id(&facts, name))?;
         let overlay = cx.overlay().await;
         let permit = self.sorter.reserve(true)?;
         let direct = self
@@ -99,6 +127,15 @@ impl SessionService {
             .total
             .saturating_add(own_total as u64)
             .saturating_sub(examined);
+        let query = DeviceQuery {
+            network,
+            server,
+            offset: r.offset as usize,
+            limit: limit.min(DEVICES_MAX) as usize,
+            history,
+            lacks_sessions: unexamined > 0 || !missing.is_empty(),
+            now: cx.env.clock.wall(),
+        };
         let stick = cx.consensus.sticky_sessions();
         let now = cx.env.clock.expiry_time();
         let list = move || {

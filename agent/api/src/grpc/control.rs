@@ -7,8 +7,8 @@ use super::{kind_of, maintenance};
 use crate::api::Api;
 use crate::context::Destination;
 use crate::error::{ErrorKind, RequestError};
-use crate::journal::{Cursor, merge_pages, page_size};
-use crate::member_client::{MemberClient, MemberError, channel_pool};
+use crate::journal::{ClusterContacts, Cursor, merge_pages, page_size};
+use crate::member_client::{MemberClient, MemberError, UNREACHABLE, channel_pool};
 use crate::membership::Removal;
 use crate::permissions::{Caller, Principal};
 use crate::sign_in::encoding;
@@ -19,6 +19,7 @@ use ha_core::base::id::NodeId;
 use ha_core::base::network::Network;
 use ha_core::base::text::validate_strings;
 use ha_core::base::time::Timestamp;
+use ha_core::control::controller::Controller;
 use ha_core::state::trust::Access;
 use ha_node_transport::ON_BEHALF;
 use ha_node_transport::listener::ClientCredential;
@@ -537,6 +538,14 @@ impl ControlService {
         if r.cut {
             return Ok(Response::new(journal.cut_jobs(&r)?));
         }
+        if let Some(wanted) = r.devices {
+            let contacts = self.all_contacts().await?;
+            let devices = self.api.sessions.devices_with_history(r, wanted, contacts);
+            return Ok(Response::new(pb::JournalReply {
+                devices: Some(devices.await?),
+                ..pb::JournalReply::default()
+            }));
+        }
         let facts = cx.consensus.facts();
         let parts = facts.members.values().map(|member| {
             let request = pb::JournalRequest {
@@ -571,6 +580,46 @@ impl ControlService {
         };
         let page = merge_pages(pages, cursor, page_size(r.limit), is_shown);
         Ok(Response::new(pb::JournalReply { silent, ..page }))
+    }
+
+    /// Collects the summary of each server's connection history. A witness forwards no connections.
+    async fn all_contacts(&self) -> Result<ClusterContacts, RequestError> {
+        let cx = &self.api.cx;
+        let facts = cx.consensus.facts();
+        if !facts.config.journal.is_enabled() {
+            return Err(RequestError::failed_precondition(
+                "last contacts are not recorded, because the connection history is off: see docs/advanced/privacy.md",
+            ));
+        }
+        // A node that is switched off would delay every page of the list by the whole timeout.
+        let unreachable = &cx
+            .driver
+            .ask(Controller::unreachable)
+            .await
+            .unwrap_or_default();
+        let servers = facts.members.values().filter(|m| facts.is_server(m.id));
+        let parts = servers.map(|member| async move {
+            let request = pb::JournalRequest {
+                devices: Some(pb::JournalDevices::default()),
+                // Release 0.7.0 searches its sessions instead.
+                limit: 1,
+                ..pb::JournalRequest::default()
+            };
+            let reply = if member.id == cx.member.id {
+                let reply = self.api.journal.journal_of_node(request).await;
+                reply.map_err(Status::from)
+            } else if unreachable.contains(&member.id) {
+                Err(Status::unavailable(UNREACHABLE))
+            } else {
+                self.query_member(member.id, "JournalOfNode", request).await
+            };
+            (member, reply.map_err(|why| why.message().to_owned()))
+        });
+        let mut contacts = ClusterContacts::default();
+        for (member, reply) in join_all(parts).await {
+            contacts.add(&facts, &member.name, reply);
+        }
+        Ok(contacts)
     }
 
     /// Collects the copies of a consistency check. A member that fails is listed with the reason.

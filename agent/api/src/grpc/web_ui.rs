@@ -11,6 +11,7 @@ use ha_core::base::time::{Instant, Timestamp};
 use ha_core::state::request::RequestId;
 use ha_core::state::trust::{Access, Digest};
 use ha_node_transport::listener::{ClientCredential, SessionCredential};
+use ha_os::dns::ReverseDns;
 use ha_proto::control as pb;
 use ha_web::{
     DirectoryTest, DirectoryTestError, DirectoryTestResult, HttpResponse, Ingress, LINK_TTL, Site,
@@ -56,6 +57,7 @@ impl WebUiHandle {
             sign_ins,
             clients: clients.clone(),
             cx: cx.clone(),
+            reverse_dns: ReverseDns::system(),
         };
         let opened = Arc::new(WebUi {
             site: Site::new(Arc::new(host)),
@@ -201,6 +203,7 @@ struct WebHost {
     sign_ins: Arc<SignIns>,
     clients: InProcessApi,
     cx: Arc<Context>,
+    reverse_dns: ReverseDns,
 }
 
 impl ha_web::Host for WebHost {
@@ -222,6 +225,9 @@ impl ha_web::Host for WebHost {
                 .sign_in(Digest(session), from, name, password)
                 .await?)
         })
+    }
+    fn reverse_dns(&self) -> &ReverseDns {
+        &self.reverse_dns
     }
     fn cluster_name(&self) -> String {
         self.cx.facts().config.name.clone()

@@ -9,10 +9,9 @@ fn page(node: &str, ended: &[u64], more: &str) -> (String, pb::JournalReply) {
         ..pb::JournalSession::default()
     });
     let reply = pb::JournalReply {
-        cut_jobs: Vec::new(),
         sessions: sessions.collect(),
         next: more.to_owned(),
-        silent: Vec::new(),
+        ..pb::JournalReply::default()
     };
     (node.to_owned(), reply)
 }

@@ -1,22 +1,32 @@
-//! Lists the devices, and finds one by address or host name, now or at a given time.
+//! Lists and exports the devices, and finds one by address or host name, now or at a given time.
 
-use crate::live::is_access_denied;
+use super::tools::{download, pieces};
+use crate::offload::offload;
 use crate::request::PageRequest;
 use crate::response::{self, HttpResponse};
+use crate::view::devices::DeviceList;
 use crate::view::fields::{FieldError, Fields};
 use crate::view::{self, Search, devices};
 use ha_config::time_text::{self, TimeZone};
 use ha_core::base::network::{Network, address_and_prefix, typed_client};
 use ha_os::dns;
 use ha_proto::control::{
-    DevicesRequest, JournalRequest, SessionsRequest, StatusReply, StatusRequest, WhereisRequest,
+    DevicesRequest, JournalDevices, JournalRequest, SessionsRequest, StatusReply, StatusRequest,
+    WhereisRequest,
 };
 use http::StatusCode;
 use std::net::IpAddr;
+use std::ops::RangeInclusive;
+use std::time::Duration;
 use tonic::{Code, Status};
 
 /// The number of sessions per page.
 const SESSIONS: u32 = 100;
+/// The number of devices in an export, which is the most that the API returns.
+const EXPORT_MAX: u32 = 50_000;
+/// How long a page and an export wait for names from DNS.
+const PAGE_NAMES_WITHIN: Duration = Duration::from_millis(300);
+const EXPORT_NAMES_WITHIN: Duration = Duration::from_secs(10);
 const UNKNOWN_ZONE: &str = "This node does not know your browser's time zone. Search with `ha-cli whereis ADDRESS --at TIME` instead.";
 
 pub async fn show(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
@@ -35,7 +45,8 @@ pub async fn show(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
     let search = match criteria(request).await {
         Ok(search) => match fetch(request, search).await {
             Ok(search) => Some(search),
-            Err(error) if is_access_denied(&error) => return Err(error),
+            // Every user may see the page, but not every user may read the history.
+            Err(error) if error.code() == Code::Unauthenticated => return Err(error),
             Err(error) => {
                 errors.push(FieldError::new("", error.message()));
                 None
@@ -59,6 +70,27 @@ pub async fn show(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
         request.host.wall().0,
     );
     Ok(response::page(StatusCode::OK, page))
+}
+
+/// Exports all pages of the list.
+pub async fn csv(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
+    let search = criteria(request).await;
+    let search = search.map_err(|error| Status::invalid_argument(error.message))?;
+    if !search.address.is_empty() {
+        return Err(Status::invalid_argument(
+            "Only a list can be exported. Enter a subnet instead of one device.",
+        ));
+    }
+    let mut list = fetch_devices(request, &search, 0, EXPORT_MAX).await?;
+    let count = list.found.devices.len() as u64;
+    if count < list.found.total {
+        return Err(Status::failed_precondition(format!(
+            "An export can have at most {count} devices. Filter the list by subnet or by server."
+        )));
+    }
+    add_names(request, &mut list, EXPORT_NAMES_WITHIN).await;
+    let file = offload(move || devices::csv(&list)).await?;
+    Ok(download("clients.csv", pieces(file.into_bytes())))
 }
 
 async fn show_cut_jobs(
@@ -101,19 +133,29 @@ async fn criteria(request: &PageRequest<'_>) -> Result<Search, FieldError> {
             "Enter an IP address or a host name.",
         ));
     }
-    if !at.is_empty() {
-        let zone = match request.form.get("zone") {
-            "" => TimeZone::UTC,
-            name => {
-                ha_config::zone::named(name).ok_or_else(|| FieldError::new("at", UNKNOWN_ZONE))?
-            }
-        };
-        let period = time_text::past(at, &zone, request.host.wall().0);
-        let period =
-            period.map_err(|error| FieldError::new("at", format!("Invalid time: {error}.")))?;
-        search.at_ms = Some(*period.end());
-    }
+    search.at_ms = past_time(request, "at")?.map(|period| *period.end());
+    // In a request, 0 means no limit.
+    search.absent_since_ms = past_time(request, "since")?.map(|period| *period.start().max(&1));
     Ok(search)
+}
+
+/// Reads the day, minute or second that a field names. `None`: the field is empty.
+fn past_time(
+    request: &PageRequest<'_>,
+    field: &str,
+) -> Result<Option<RangeInclusive<u64>>, FieldError> {
+    let text = request.form.get(field);
+    if text.is_empty() {
+        return Ok(None);
+    }
+    let zone = match request.form.get("zone") {
+        "" => TimeZone::UTC,
+        name => ha_config::zone::named(name).ok_or_else(|| FieldError::new(field, UNKNOWN_ZONE))?,
+    };
+    let period = time_text::past(text, &zone, request.host.wall().0);
+    period
+        .map(Some)
+        .map_err(|error| FieldError::new(field, format!("Invalid time: {error}.")))
 }
 
 /// Reads a network, or the first one to three numbers of an IPv4 address.
@@ -133,16 +175,10 @@ fn subnet(text: &str) -> Option<Network> {
 async fn fetch(request: &PageRequest<'_>, mut search: Search) -> Result<Search, Status> {
     let (mut api, client) = (request.caller.client(), search.address.clone());
     if client.is_empty() {
-        let list = DevicesRequest {
-            network: search
-                .network
-                .map(|network| network.to_string())
-                .unwrap_or_default(),
-            server: request.form.get("server").to_owned(),
-            offset: devices::offset(request.form),
-            limit: devices::PAGE_SIZE,
-        };
-        search.devices = Some(api.devices(list).await?.into_inner());
+        let offset = devices::offset(request.form);
+        let mut list = fetch_devices(request, &search, offset, devices::PAGE_SIZE).await?;
+        add_names(request, &mut list, PAGE_NAMES_WITHIN).await;
+        search.devices = Some(list);
         return Ok(search);
     }
     let open = SessionsRequest {
@@ -173,6 +209,58 @@ async fn fetch(request: &PageRequest<'_>, mut search: Search) -> Result<Search, 
         });
     }
     Ok(search)
+}
+
+async fn fetch_devices(
+    request: &PageRequest<'_>,
+    search: &Search,
+    offset: u32,
+    limit: u32,
+) -> Result<DeviceList, Status> {
+    let mut api = request.caller.client();
+    let network = search.network.map_or_default(|network| network.to_string());
+    let server = request.form.get("server").to_owned();
+    let absent_since_ms = search.absent_since_ms;
+    // Fetched only on request, because each lookup is recorded as an event.
+    let has_contacts = absent_since_ms.is_some() || !request.form.get("contacts").is_empty();
+    let found = if has_contacts {
+        let query = JournalRequest {
+            client: network,
+            server,
+            limit,
+            devices: Some(JournalDevices {
+                offset,
+                absent_since_ms: absent_since_ms.unwrap_or(0),
+            }),
+            ..JournalRequest::default()
+        };
+        let reply = api.journal(query).await?.into_inner();
+        reply.devices.ok_or_else(|| {
+            Status::failed_precondition(
+                "Last contacts are unknown, because the VIP owner runs an older release.",
+            )
+        })?
+    } else {
+        let query = DevicesRequest {
+            network,
+            server,
+            offset,
+            limit,
+        };
+        api.devices(query).await?.into_inner()
+    };
+    Ok(DeviceList {
+        found,
+        has_contacts,
+        absent_since_ms,
+        ..DeviceList::default()
+    })
+}
+
+async fn add_names(request: &PageRequest<'_>, list: &mut DeviceList, within: Duration) {
+    let devices = list.found.devices.iter();
+    let addresses = Vec::from_iter(devices.filter_map(|device| device.client.parse().ok()));
+    list.names = request.host.reverse_dns().names(&addresses, within).await;
 }
 
 #[cfg(test)]

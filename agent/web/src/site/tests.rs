@@ -1,5 +1,6 @@
 //! Tests the permissions of each route, the CSRF checks and the rendered pages.
 
+mod devices;
 mod editor;
 mod help;
 mod navigation;
@@ -29,6 +30,7 @@ const CELLS: &str = "
     GET /servers/ts/primary-1                            ?++++
     GET /nodes/node-1                                    ?++++
     GET /clients?client=10.0.7.21                        ?++++
+    GET /clients.csv                                     ?++++
     GET /availability                                    ?++++
     GET /availability.csv?zone=Asia%2FTokyo              ?++++
     GET /events?grep=holder&since=1h                     ?++++

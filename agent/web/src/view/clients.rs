@@ -1,6 +1,7 @@
 //! The Clients page: the search form, and the sessions and history of one client.
 
 use super::application::NOT_PROXIED;
+use super::devices::DeviceList;
 use super::fields::{Fields, hidden};
 use super::scene::{node_link, server_link};
 use super::{Frame, age, devices, page, time};
@@ -9,7 +10,7 @@ use crate::form::encoded;
 use ha_admin_client::names::Names;
 use ha_core::base::network::{Network, typed_client};
 use ha_core::base::units::{bytes, span};
-use ha_proto::control::{DevicesReply, JournalReply, SessionsReply, StatusReply, WhereisReply};
+use ha_proto::control::{JournalReply, SessionsReply, StatusReply, WhereisReply};
 use ha_proto::last_uses;
 use maud::{Markup, html};
 use std::net::IpAddr;
@@ -24,7 +25,9 @@ pub struct Search {
     pub address: String,
     /// Limits the list of devices.
     pub network: Option<Network>,
-    pub devices: Option<DevicesReply>,
+    /// Limits the list to the devices without a contact since then.
+    pub absent_since_ms: Option<u64>,
+    pub devices: Option<DeviceList>,
     /// Further addresses of the host name that was entered.
     pub other_addresses: Vec<IpAddr>,
     /// The time of interest. `None` means now.
@@ -44,13 +47,19 @@ pub fn clients(
 ) -> Markup {
     let entered = fields.values.get("client");
     let is_list = search.is_some_and(|search| search.address.is_empty());
+    let list = search.and_then(|search| search.devices.as_ref());
+    let has_contacts = list.is_some_and(|list| list.has_contacts);
     let main = html! {
         h1 { "Clients" }
         form.card role="search" action="/clients" {
             (fields.form_errors())
             div.row {
                 (fields.text("client", "IP address or host name", "For a subnet, enter 10.0.7 or 10.0.4.0/22."))
-                @if is_list { (server_filter(status, fields)) }
+                // After an error, the filters keep what was entered.
+                @if is_list || search.is_none() {
+                    (server_filter(status, fields))
+                    (fields.text("since", "Not seen since", "Such as 9:30, 2h or 2026-12-18. This search is recorded in the audit log."))
+                }
             }
             details open[!is_list] {
                 summary { "Search the past" }
@@ -58,6 +67,7 @@ pub fn clients(
                 noscript { p.quiet { "Without JavaScript, the time is in UTC." } }
             }
             (hidden("zone", ""))
+            @if has_contacts { (hidden("contacts", "1")) }
             p.buttons { button.go { "Search" } }
         }
         @if let Some(search) = search {

@@ -1,0 +1,235 @@
+//! Summarises a node's connection history by client, so that a list of all devices need not read
+//! millions of entries.
+//!
+//! The summary exists only in memory, and follows the files: it reads what was appended, forgets
+//! what expired, and starts again after an erasure.
+
+use crate::block::{Block, BlockReader};
+use crate::files::{self, JournalFile};
+use ha_core::base::network::Network;
+use ha_core::base::time::Timestamp;
+use std::collections::{BTreeMap, HashMap};
+use std::fs::File;
+use std::io::{self, Read as _, Seek as _, SeekFrom};
+use std::net::IpAddr;
+use std::path::Path;
+use std::sync::Arc;
+
+/// The most contacts, and the most unfinished sessions. Further ones are a [`ContactGap`].
+const CONTACTS_MAX: usize = 100_000;
+
+/// The last time at which a client had a session with one server.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Contact {
+    /// As `BACKEND/SERVER`. `None` if the client got no server.
+    pub server: Option<Arc<str>>,
+    pub at: Timestamp,
+    /// The file with the entry. The contact expires with it.
+    file: u64,
+}
+
+impl Contact {
+    fn backend(&self) -> Option<&str> {
+        let (backend, _) = self.server.as_deref()?.split_once('/')?;
+        Some(backend)
+    }
+}
+
+/// Why the summary lacks some of the history's entries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ContactGap {
+    /// They have only the client's network.
+    Masked,
+    TooManyClients,
+}
+
+/// For each client and backend, the last two servers that the client used.
+#[derive(Debug, Default)]
+pub struct Contacts {
+    clients: HashMap<IpAddr, Vec<Contact>>,
+    count: usize,
+    /// The newest file with each gap.
+    gaps: BTreeMap<ContactGap, u64>,
+    /// The start time of the agent that wrote the last block, and the time of that block.
+    last_block: (Timestamp, Timestamp),
+    /// That agent's sessions with only an interim record, by their number and start.
+    unfinished: HashMap<(u64, Timestamp), (IpAddr, Contact)>,
+    /// The size that each file had when it was read.
+    sizes: BTreeMap<u64, u64>,
+    position: Position,
+}
+
+/// The end of the last block that was read.
+#[derive(Debug, Default)]
+struct Position {
+    /// 0 before the first file.
+    file: u64,
+    offset: u64,
+    /// The block's payload. If the file no longer has it there, the file was replaced.
+    payload: Vec<u8>,
+}
+
+impl Contacts {
+    /// Catches up with the files in `dir`. `agent_start` identifies the running agent.
+    ///
+    /// # Errors
+    /// Fails if the directory or one of its files cannot be read.
+    pub fn update(&mut self, dir: &Path, agent_start: Timestamp) -> io::Result<()> {
+        let files = files::list(dir)?;
+        if !self.matches(dir, &files)? {
+            *self = Contacts::default();
+        }
+        self.forget_before(files.first().map_or(0, |oldest| oldest.number));
+        let first = self.position.file;
+        for known in files.iter().filter(|known| known.number >= first) {
+            self.read(dir, known.number)?;
+        }
+        if self.last_block.0 != agent_start {
+            self.end_unfinished();
+        }
+        Ok(())
+    }
+
+    /// All contacts, in no particular order.
+    pub fn iter(&self) -> impl Iterator<Item = (IpAddr, &[Contact])> {
+        self.clients.iter().map(|(client, all)| (*client, &**all))
+    }
+
+    /// A reason why some client may have had a later contact than the summary says.
+    pub fn gap(&self) -> Option<ContactGap> {
+        self.gaps.keys().next().copied()
+    }
+
+    /// Whether the files still hold what was read from them, apart from those that have expired.
+    fn matches(&self, dir: &Path, files: &[JournalFile]) -> io::Result<bool> {
+        let Position {
+            file,
+            offset,
+            payload,
+        } = &self.position;
+        // An erasure makes a file smaller.
+        let mut earlier = files.iter().filter(|known| known.number < *file);
+        if !earlier.all(|known| self.sizes.get(&known.number) == Some(&known.size)) {
+            return Ok(false);
+        }
+        let start = offset - payload.len() as u64;
+        let found = read_part(dir, *file, start, payload.len() as u64)?;
+        Ok(found.as_ref() == Some(payload))
+    }
+
+    fn forget_before(&mut self, oldest: u64) {
+        let has_expired = self.sizes.keys().next().is_some_and(|file| *file < oldest);
+        if !has_expired {
+            return;
+        }
+        self.sizes.retain(|file, _| *file >= oldest);
+        self.gaps.retain(|_, file| *file >= oldest);
+        self.unfinished.retain(|_, (_, last)| last.file >= oldest);
+        self.clients.retain(|_, contacts| {
+            contacts.retain(|contact| contact.file >= oldest);
+            !contacts.is_empty()
+        });
+        self.count = self.clients.values().map(Vec::len).sum();
+    }
+
+    /// Reads the new blocks of a file. A block that is still being written is read next time.
+    fn read(&mut self, dir: &Path, file: u64) -> io::Result<()> {
+        let is_resumed = file == self.position.file;
+        let start = if is_resumed { self.position.offset } else { 0 };
+        let Some(bytes) = read_part(dir, file, start, u64::MAX)? else {
+            return Ok(());
+        };
+        self.sizes.insert(file, start + bytes.len() as u64);
+        let mut blocks = BlockReader::of(&bytes);
+        while let Some((_, payload)) = blocks.next() {
+            if let Some(block) = Block::read(payload) {
+                self.add_block(file, &block);
+            }
+            self.position = Position {
+                file,
+                offset: start + blocks.offset() as u64,
+                payload: payload.to_vec(),
+            };
+        }
+        Ok(())
+    }
+
+    fn add_block(&mut self, file: u64, block: &Block) {
+        if self.last_block.0 != block.agent_start {
+            self.end_unfinished();
+        }
+        self.last_block = (block.agent_start, block.at);
+        for entry in &block.entries {
+            if block.known_as(entry.client) != Network::of(entry.client, u8::MAX) {
+                self.gaps.insert(ContactGap::Masked, file);
+                continue;
+            }
+            let contact = Contact {
+                server: entry.server.clone(),
+                at: entry.end.map_or(block.at, |end| end.at),
+                file,
+            };
+            let session = (entry.session, entry.began);
+            if entry.end.is_some() {
+                self.unfinished.remove(&session);
+            } else if self.unfinished.len() < CONTACTS_MAX {
+                let unfinished = (entry.client, contact.clone());
+                self.unfinished.insert(session, unfinished);
+            } else {
+                self.gaps.insert(ContactGap::TooManyClients, file);
+            }
+            self.add(entry.client, contact);
+        }
+    }
+
+    /// As in a search, the sessions of an agent that has stopped lasted until it last wrote.
+    fn end_unfinished(&mut self) {
+        let at = self.last_block.1;
+        for (client, contact) in std::mem::take(&mut self.unfinished).into_values() {
+            self.add(client, Contact { at, ..contact });
+        }
+    }
+
+    fn add(&mut self, client: IpAddr, new: Contact) {
+        let known = self.clients.get_mut(&client);
+        if let Some(old) = known.and_then(|known| replaced_by(known, &new)) {
+            if old.at <= new.at {
+                *old = new;
+            }
+        } else if self.count < CONTACTS_MAX {
+            self.clients.entry(client).or_default().push(new);
+            self.count += 1;
+        } else {
+            let file = self.gaps.entry(ContactGap::TooManyClients).or_default();
+            *file = new.file.max(*file);
+        }
+    }
+}
+
+/// The contact with the same server, or else the older of two contacts in the same backend.
+fn replaced_by<'a>(known: &'a mut [Contact], new: &Contact) -> Option<&'a mut Contact> {
+    if let Some(same) = known.iter().position(|old| old.server == new.server) {
+        return known.get_mut(same);
+    }
+    let mut rivals = known
+        .iter_mut()
+        .filter(|old| old.backend() == new.backend());
+    let first = rivals.next()?;
+    let second = rivals.next()?;
+    Some(std::cmp::min_by_key(first, second, |old| old.at))
+}
+
+/// Reads at most `limit` bytes from `start`. `None`: the writer has deleted the file.
+fn read_part(dir: &Path, number: u64, start: u64, limit: u64) -> io::Result<Option<Vec<u8>>> {
+    let mut file = match File::open(files::path(dir, number)) {
+        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
+        file => file?,
+    };
+    file.seek(SeekFrom::Start(start))?;
+    let mut bytes = Vec::new();
+    file.take(limit).read_to_end(&mut bytes)?;
+    Ok(Some(bytes))
+}
+
+#[cfg(test)]
+mod tests;
