@@ -5,11 +5,12 @@
 //!   4      4        4       4 bytes   | at most CONTENT_MAX
 //! ```
 
-use ha_core::base::network::Network;
+use ha_core::base::network::{Network, mask};
 use ha_core::base::time::Timestamp;
 use ha_core::model::{Journal, Protocol};
 use ha_core::routing::close::CloseReason;
 use ha_core::routing::journal::{JournalEntry, SessionEnd};
+use memchr::memmem;
 use prost::Message;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -38,6 +39,36 @@ struct BlockPayload {
     names: Vec<String>,
     #[prost(message, repeated, tag = "6")]
     entries: Vec<BlockEntry>,
+}
+
+/// The first fields of [`BlockPayload`], which can be decoded without allocations.
+#[derive(Clone, Copy, PartialEq, Message)]
+pub(crate) struct BlockSummary {
+    #[prost(uint64, tag = "1")]
+    pub(crate) agent_start_ms: u64,
+    #[prost(uint64, tag = "2")]
+    pub(crate) at_ms: u64,
+    #[prost(uint32, tag = "3")]
+    mask_v4: u32,
+    #[prost(uint32, tag = "4")]
+    mask_v6: u32,
+}
+
+impl BlockSummary {
+    /// Returns the summary of a payload that certainly has no entry for `client`, because the bytes
+    /// of its masked address occur nowhere.
+    pub(crate) fn if_without(content: &[u8], client: IpAddr) -> Option<BlockSummary> {
+        let summary = BlockSummary::decode(content).ok()?;
+        let mask_v4 = u8::try_from(summary.mask_v4).ok()?;
+        let mask_v6 = u8::try_from(summary.mask_v6).ok()?;
+        let may_occur = match mask(client, mask_v4, mask_v6) {
+            // Protobuf omits a field that is zero.
+            IpAddr::V4(a) if a.is_unspecified() => true,
+            IpAddr::V4(a) => memmem::find(content, &a.to_bits().to_le_bytes()).is_some(),
+            IpAddr::V6(a) => memmem::find(content, &a.octets()).is_some(),
+        };
+        (!may_occur).then_some(summary)
+    }
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -350,6 +381,30 @@ mod tests {
         assert!(each < 60, "{each} bytes each");
         let largest = BlockReader::of(&bytes).map(|(_, c)| c.len()).max().unwrap();
         assert!(largest <= CONTENT_MAX, "{largest}");
+    }
+
+    #[test]
+    fn only_a_block_without_the_client_is_skipped_whatever_its_mask() {
+        for (mask_v4, mask_v6, skips_others) in [(32, 128, true), (24, 56, false), (0, 0, false)] {
+            let journal = Journal {
+                mask_v4,
+                mask_v6,
+                ..Journal::default()
+            };
+            let mut bytes = Vec::new();
+            block_of(Timestamp(5), Timestamp(9), &journal, &[entry(1), entry(7)]).write(&mut bytes);
+            let (_, content) = BlockReader::of(&bytes).next().unwrap();
+            for (n, is_skipped) in [
+                (1, false),
+                (7, false),
+                (2, skips_others),
+                (14, skips_others),
+            ] {
+                let summary = BlockSummary::if_without(content, entry(n).client);
+                let times = summary.map(|s| (s.agent_start_ms, s.at_ms));
+                assert_eq!(times, is_skipped.then_some((5, 9)), "{n} /{mask_v4}");
+            }
+        }
     }
 
     #[test]

@@ -4,7 +4,7 @@
 //! the agent stopped before the session did. Open sessions are not returned: the data plane has
 //! them.
 
-use crate::block::{Block, BlockReader, block_of};
+use crate::block::{Block, BlockReader, BlockSummary, block_of};
 use crate::files;
 use ha_core::base::network::Network;
 use ha_core::base::time::Timestamp;
@@ -159,8 +159,14 @@ impl Search<'_> {
             (begins, content)
         });
         let contents: Vec<(u32, &[u8])> = contents.collect();
+        let clients = self.wanted.clients;
+        let only_client = clients.filter(|c| *c == Network::of(c.address, u8::MAX));
         for (first, content) in contents.into_iter().rev() {
-            if let Some(block) = Block::read(content) {
+            // Few blocks have any one client, and decoding the others would take most of the time.
+            let skipped = only_client.and_then(|c| BlockSummary::if_without(content, c.address));
+            if let Some(block) = skipped {
+                self.note_block(Timestamp(block.agent_start_ms), Timestamp(block.at_ms));
+            } else if let Some(block) = Block::read(content) {
                 self.block(file, first, &block);
             }
             if self.page.more {
@@ -169,10 +175,14 @@ impl Search<'_> {
         }
     }
 
-    fn block(&mut self, file: u64, first: u32, block: &Block) {
-        if self.last_seen.0 != block.agent_start {
-            self.last_seen = (block.agent_start, block.at);
+    fn note_block(&mut self, agent_start: Timestamp, at: Timestamp) {
+        if self.last_seen.0 != agent_start {
+            self.last_seen = (agent_start, at);
         }
+    }
+
+    fn block(&mut self, file: u64, first: u32, block: &Block) {
+        self.note_block(block.agent_start, block.at);
         for (n, entry) in block.entries.iter().enumerate().rev() {
             let entry_place = EntryPosition {
                 file,
