@@ -127,8 +127,9 @@ impl LocalJournal {
         self.erased.store(up_to, Relaxed);
     }
 
-    /// Brings the summary by client up to date. The first call reads the whole history.
-    pub fn update_contacts(&self) -> io::Result<()> {
+    /// Reads the next part of the history into the summary by client, and returns whether the
+    /// summary is now up to date.
+    pub fn update_contacts(&self) -> io::Result<bool> {
         lock(&self.contacts).update(&self.dir, self.life)
     }
 
@@ -140,6 +141,9 @@ impl LocalJournal {
         let gap = match contacts.gap() {
             Some(ContactGap::Masked) => "its connection history has networks instead of addresses",
             Some(ContactGap::TooManyClients) => "its connection history has too many clients",
+            Some(ContactGap::Unread) => {
+                "it is still reading its connection history, so try again shortly"
+            }
             None if cannot_write => "it cannot write its connection history",
             None => "",
         };

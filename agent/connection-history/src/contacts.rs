@@ -17,6 +17,9 @@ use std::sync::Arc;
 
 /// The most contacts, and the most unfinished sessions. Further ones are a [`ContactGap`].
 const CONTACTS_MAX: usize = 100_000;
+/// An update begins no further file after this many bytes, so that a query never waits for the
+/// whole history.
+const STEP_BYTES: u64 = 1 << 20;
 
 /// The last time at which a client had a session with one server.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,6 +44,8 @@ pub enum ContactGap {
     /// They have only the client's network.
     Masked,
     TooManyClients,
+    /// They need another [`Contacts::update`].
+    Unread,
 }
 
 /// For each client and backend, the last two servers that the client used.
@@ -57,6 +62,7 @@ pub struct Contacts {
     /// The size that each file had when it was read.
     sizes: BTreeMap<u64, u64>,
     position: Position,
+    is_behind: bool,
 }
 
 /// The end of the last block that was read.
@@ -70,24 +76,34 @@ struct Position {
 }
 
 impl Contacts {
-    /// Catches up with the files in `dir`. `agent_start` identifies the running agent.
+    /// Reads the next part of the files in `dir`, and returns whether that was the last one.
+    /// `agent_start` identifies the running agent.
     ///
     /// # Errors
     /// Fails if the directory or one of its files cannot be read.
-    pub fn update(&mut self, dir: &Path, agent_start: Timestamp) -> io::Result<()> {
+    pub fn update(&mut self, dir: &Path, agent_start: Timestamp) -> io::Result<bool> {
         let files = files::list(dir)?;
         if !self.matches(dir, &files)? {
             *self = Contacts::default();
         }
         self.forget_before(files.first().map_or(0, |oldest| oldest.number));
         let first = self.position.file;
+        let mut begun = 0;
+        self.is_behind = true;
         for known in files.iter().filter(|known| known.number >= first) {
+            if begun >= STEP_BYTES {
+                return Ok(false);
+            }
             self.read(dir, known.number)?;
+            if known.number > first {
+                begun += known.size;
+            }
         }
+        self.is_behind = false;
         if self.last_block.0 != agent_start {
             self.end_unfinished();
         }
-        Ok(())
+        Ok(true)
     }
 
     /// All contacts, in no particular order.
@@ -97,7 +113,8 @@ impl Contacts {
 
     /// A reason why some client may have had a later contact than the summary says.
     pub fn gap(&self) -> Option<ContactGap> {
-        self.gaps.keys().next().copied()
+        let unread = self.is_behind.then_some(ContactGap::Unread);
+        self.gaps.keys().next().copied().or(unread)
     }
 
     /// Whether the files still hold what was read from them, apart from those that have expired.
@@ -140,6 +157,13 @@ impl Contacts {
             return Ok(());
         };
         self.sizes.insert(file, start + bytes.len() as u64);
+        if !is_resumed {
+            // Even a file without a valid block must not be begun again and again.
+            self.position = Position {
+                file,
+                ..Position::default()
+            };
+        }
         let mut blocks = BlockReader::of(&bytes);
         while let Some((_, payload)) = blocks.next() {
             if let Some(block) = Block::read(payload) {

@@ -39,7 +39,9 @@ const ERROR_LASTS: Duration = Duration::from_secs(10);
 /// Delay before an erasure, so that queued entries of those clients are included.
 const SETTLES: Duration = Duration::from_secs(1);
 /// How often the summary by client catches up with the history.
-const SUMMARISE_EVERY: Duration = Duration::from_secs(60);
+const SUMMARISE_EVERY: Duration = Duration::from_secs(10);
+/// The pause between the parts of a long catch-up, in which a query gets the lock.
+const SUMMARISE_PAUSE: Duration = Duration::from_millis(10);
 /// How long shutdown waits for both writers.
 const END_WITHIN: Duration = Duration::from_secs(1);
 /// The file in the history's directory that records the last completed erasure.
@@ -111,11 +113,13 @@ impl Writers {
 fn summarise(local: &Weak<LocalJournal>) {
     lower_thread_priority();
     while let Some(updated) = local.upgrade().map(|local| local.update_contacts()) {
-        if let Err(error) = updated {
-            // A query reports the error to its user.
-            tracing::debug!(%error, "connection history not summarised");
-        }
-        std::thread::sleep(SUMMARISE_EVERY);
+        // A query reports the error to its user.
+        let is_behind = updated.is_ok_and(|is_current| !is_current);
+        std::thread::sleep(if is_behind {
+            SUMMARISE_PAUSE
+        } else {
+            SUMMARISE_EVERY
+        });
     }
 }
 

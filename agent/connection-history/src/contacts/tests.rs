@@ -36,7 +36,7 @@ impl History {
 
     /// One sorted line for each contact.
     fn summary_for(&mut self, agent_start: Timestamp) -> Vec<String> {
-        self.contacts.update(self.dir.path(), agent_start).unwrap();
+        while !self.contacts.update(self.dir.path(), agent_start).unwrap() {}
         let mut lines = Vec::new();
         for (client, contacts) in self.contacts.iter() {
             for Contact { server, at, .. } in contacts {
@@ -93,6 +93,23 @@ fn a_block_that_is_half_written_is_read_when_it_is_complete() {
     assert_eq!(history.summary(), ["10.0.0.1 a/1 1"]);
     std::fs::write(&path, &whole).unwrap();
     assert_eq!(history.summary(), ["10.0.0.1 a/1 1", "10.0.0.2 a/1 2"]);
+}
+
+#[test]
+fn a_large_history_is_read_in_steps_and_is_a_gap_until_the_last() {
+    let mut history = History::new();
+    for day in 0..3 {
+        history.write(1, "a/1", day * DAY);
+    }
+    let dir = history.dir.path();
+    for corrupt in [1, 2] {
+        std::fs::write(files::path(dir, corrupt), vec![0; STEP_BYTES as usize]).unwrap();
+    }
+    for gap in [Some(ContactGap::Unread), Some(ContactGap::Unread), None] {
+        let is_done = history.contacts.update(dir, RUNNING).unwrap();
+        assert_eq!((is_done, history.contacts.gap()), (gap.is_none(), gap));
+    }
+    assert_eq!(history.summary(), [format!("10.0.0.1 a/1 {}", 2 * DAY)]);
 }
 
 #[test]

@@ -1,12 +1,13 @@
 //! Lists and exports the devices, and finds one by address or host name, now or at a given time.
 
 use super::tools::{download, pieces};
-use crate::offload::offload;
+use crate::host::Host;
 use crate::request::PageRequest;
 use crate::response::{self, HttpResponse};
 use crate::view::devices::DeviceList;
 use crate::view::fields::{FieldError, Fields};
 use crate::view::{self, Search, devices};
+use futures_util::{StreamExt as _, stream};
 use ha_config::time_text::{self, TimeZone};
 use ha_core::base::network::{Network, address_and_prefix, typed_client};
 use ha_os::dns;
@@ -88,9 +89,13 @@ pub async fn csv(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
             "An export can have at most {count} devices. Filter the list by subnet or by server."
         )));
     }
-    add_names(request, &mut list, EXPORT_NAMES_WITHIN).await;
-    let file = offload(move || devices::csv(&list)).await?;
-    Ok(download("clients.csv", pieces(file.into_bytes())))
+    // The headers go first, because the tunnel of `ha-cli ui` waits only a few seconds for them.
+    let host = request.host.clone();
+    let file = async move {
+        add_names(&*host, &mut list, EXPORT_NAMES_WITHIN).await;
+        pieces(devices::csv(&list).into_bytes())
+    };
+    Ok(download("clients.csv", stream::once(file).flatten()))
 }
 
 async fn show_cut_jobs(
@@ -177,7 +182,7 @@ async fn fetch(request: &PageRequest<'_>, mut search: Search) -> Result<Search, 
     if client.is_empty() {
         let offset = devices::offset(request.form);
         let mut list = fetch_devices(request, &search, offset, devices::PAGE_SIZE).await?;
-        add_names(request, &mut list, PAGE_NAMES_WITHIN).await;
+        add_names(&**request.host, &mut list, PAGE_NAMES_WITHIN).await;
         search.devices = Some(list);
         return Ok(search);
     }
@@ -257,10 +262,10 @@ async fn fetch_devices(
     })
 }
 
-async fn add_names(request: &PageRequest<'_>, list: &mut DeviceList, within: Duration) {
+async fn add_names(host: &dyn Host, list: &mut DeviceList, within: Duration) {
     let devices = list.found.devices.iter();
     let addresses = Vec::from_iter(devices.filter_map(|device| device.client.parse().ok()));
-    list.names = request.host.reverse_dns().names(&addresses, within).await;
+    list.names = host.reverse_dns().names(&addresses, within).await;
 }
 
 #[cfg(test)]
