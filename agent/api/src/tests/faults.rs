@@ -84,7 +84,7 @@ fn set_admin(node: ha_core::base::id::NodeId, state: AdminState) -> Command {
             ..AdminChange::default()
         },
         force: true,
-        seen: None,
+        expect: None,
     }
 }
 
