@@ -100,7 +100,7 @@ pub(super) fn outages(
     })
 }
 
-/// Whether the fault is an open hang of all servers of a service, whose outage is known until `end`.
+/// Whether the fault is an open hang of all servers of a service, whose outage lasts to `end`.
 fn still_hangs(facts: &Facts, fault: &Fault, service: &Service, end: Timestamp) -> bool {
     fault.kind == ConditionKind::ServerHung
         && fault.end.is_none()

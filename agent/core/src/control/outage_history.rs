@@ -410,7 +410,7 @@ impl Observer {
                     self.revision += 1;
                 }
             }
-            // Nothing has answered between the last failed request and the next proof of the outage.
+            // Nothing has answered between the last failed request and the outage's next proof.
             let unserved = (Evidence::Owner, ServiceState::NoServer);
             let last_failed = hung_until.get(service).copied();
             let last_failed = last_failed.filter(|_| before.contains_key(service));

@@ -180,8 +180,8 @@ impl Faults {
         }
     }
 
-    /// Drops ended faults until the record fits. Those beyond the retention go first, and then those
-    /// of the most frequent subject, so that a flapping server displaces no other fault.
+    /// Drops ended faults until the record fits. Those beyond the retention go first, and then
+    /// those of the most frequent subject, so that a flapping server displaces no other fault.
     pub fn limit(&mut self, now: Timestamp) {
         let mut bytes: usize = self.iter().map(Fault::bytes).sum();
         if bytes > BYTES_MAX {
