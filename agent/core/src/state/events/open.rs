@@ -7,6 +7,7 @@ use crate::model::Severity;
 use crate::state::Facts;
 use crate::state::notify::ConditionKey;
 use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::OnceLock;
 
 /// What the event log says about a condition that has not ended.
@@ -23,13 +24,20 @@ pub struct OpenCondition {
 }
 
 /// Scanning the log for each question would keep an idle node busy.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) struct OpenCache(OnceLock<BTreeMap<ConditionKey, OpenCondition>>);
 
 /// The log is copied only to be changed.
 impl Clone for OpenCache {
     fn clone(&self) -> Self {
         OpenCache::default()
+    }
+}
+
+/// Equal states must print alike, whether or not a node has filled the cache.
+impl fmt::Debug for OpenCache {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("..")
     }
 }
 
