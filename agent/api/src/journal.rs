@@ -32,6 +32,8 @@ const PAGE_MAX: usize = 5000;
 const SAME_QUERY: Duration = Duration::from_secs(600);
 /// Queries remembered for that purpose.
 const QUERIES_MAX: usize = 64;
+/// The file in the history's directory that keeps the time of the last loss across a restart.
+const LAST_LOSS: &str = "lost";
 
 /// The outputs to which ended sessions are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,6 +54,8 @@ pub struct LocalJournal {
     erased: AtomicU64,
     /// Locked while the disk is read, so only by low-priority threads.
     contacts: Mutex<Contacts>,
+    /// How many entries the history has lost, and when that was noticed. Locked like `contacts`.
+    last_loss: Mutex<(u64, Timestamp)>,
 }
 
 impl LocalJournal {
@@ -69,6 +73,7 @@ impl LocalJournal {
             lost: Default::default(),
             erased: AtomicU64::new(0),
             contacts: Mutex::default(),
+            last_loss: Mutex::default(),
         })
     }
 
@@ -129,13 +134,34 @@ impl LocalJournal {
 
     /// Reads the next part of the history into the summary by client, and returns whether the
     /// summary is now up to date.
-    pub fn update_contacts(&self) -> io::Result<bool> {
-        lock(&self.contacts).update(&self.dir, self.life)
+    pub fn update_contacts(&self, now: Timestamp) -> io::Result<bool> {
+        self.notice_loss(now);
+        lock(&self.contacts).update(&self.dir)
+    }
+
+    /// The data plane only counts what it drops, so a loss gets the time at which it is noticed.
+    fn notice_loss(&self, now: Timestamp) {
+        let mut last = lock(&self.last_loss);
+        let lost = self.lost_of(SessionOutput::Journal);
+        if lost > last.0 {
+            *last = (lost, now);
+            if let Err(error) = std::fs::write(self.dir.join(LAST_LOSS), now.0.to_string()) {
+                tracing::debug!(%error, "time of the lost session records not saved");
+            }
+        }
+    }
+
+    /// When the history last lost an entry, in this run or an earlier one. 0 if it never has.
+    fn last_loss(&self) -> Timestamp {
+        let last = lock(&self.last_loss);
+        let saved = std::fs::read_to_string(self.dir.join(LAST_LOSS)).unwrap_or_default();
+        last.1.max(Timestamp(saved.parse().unwrap_or(0)))
     }
 
     /// Returns the current summary by client. Blocks on the disk.
-    fn contacts(&self) -> io::Result<pb::NodeContacts> {
-        self.update_contacts()?;
+    fn contacts(&self, now: Timestamp) -> io::Result<pb::NodeContacts> {
+        self.update_contacts(now)?;
+        let last_loss = self.last_loss();
         let cannot_write = lock(&self.errors)[SessionOutput::Journal as usize].is_some();
         let contacts = lock(&self.contacts);
         let gap = match contacts.gap() {
@@ -154,6 +180,9 @@ impl LocalJournal {
         Ok(pb::NodeContacts {
             clients: clients.collect(),
             gap: gap.to_owned(),
+            complete_since_ms: last_loss
+                .max(contacts.complete_since().unwrap_or_default())
+                .0,
         })
     }
 }
@@ -266,7 +295,8 @@ impl JournalService {
         let here = self.local.clone();
         if r.devices.is_some() {
             let place = self.queue.reserve(true)?;
-            let (contacts, _place) = self.queue.run(place, move || here.contacts()).await?;
+            let now = self.cx.env.clock.expiry_time();
+            let (contacts, _place) = self.queue.run(place, move || here.contacts(now)).await?;
             return Ok(pb::JournalReply {
                 contacts: Some(contacts.map_err(unreadable)?),
                 ..pb::JournalReply::default()

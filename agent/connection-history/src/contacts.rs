@@ -8,6 +8,8 @@ use crate::block::{Block, BlockReader};
 use crate::files::{self, JournalFile};
 use ha_core::base::network::Network;
 use ha_core::base::time::Timestamp;
+use ha_core::routing::close::CloseReason;
+use ha_core::routing::journal::JournalEntry;
 use std::collections::{BTreeMap, HashMap};
 use std::fs::File;
 use std::io::{self, Read as _, Seek as _, SeekFrom};
@@ -15,13 +17,13 @@ use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
 
-/// The most contacts, and the most unfinished sessions. Further ones are a [`ContactGap`].
+/// The most contacts. Further ones are a [`ContactGap`].
 const CONTACTS_MAX: usize = 100_000;
 /// An update begins no further file after this many bytes, so that a query never waits for the
 /// whole history.
 const STEP_BYTES: u64 = 1 << 20;
 
-/// The last time at which a client had a session with one server.
+/// The last time at which a client began a session with one server, or ended one normally.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Contact {
     /// As `BACKEND/SERVER`. `None` if the client got no server.
@@ -55,10 +57,9 @@ pub struct Contacts {
     count: usize,
     /// The newest file with each gap.
     gaps: BTreeMap<ContactGap, u64>,
-    /// The start time of the agent that wrote the last block, and the time of that block.
-    last_block: (Timestamp, Timestamp),
-    /// That agent's sessions with only an interim record, by their number and start.
-    unfinished: HashMap<(u64, Timestamp), (IpAddr, Contact)>,
+    /// The time of each file's first block.
+    starts: BTreeMap<u64, Timestamp>,
+    oldest: Option<JournalFile>,
     /// The size that each file had when it was read.
     sizes: BTreeMap<u64, u64>,
     position: Position,
@@ -77,16 +78,16 @@ struct Position {
 
 impl Contacts {
     /// Reads the next part of the files in `dir`, and returns whether that was the last one.
-    /// `agent_start` identifies the running agent.
     ///
     /// # Errors
     /// Fails if the directory or one of its files cannot be read.
-    pub fn update(&mut self, dir: &Path, agent_start: Timestamp) -> io::Result<bool> {
+    pub fn update(&mut self, dir: &Path) -> io::Result<bool> {
         let files = files::list(dir)?;
         if !self.matches(dir, &files)? {
             *self = Contacts::default();
         }
         self.forget_before(files.first().map_or(0, |oldest| oldest.number));
+        self.oldest = files.first().copied();
         let first = self.position.file;
         let mut begun = 0;
         self.is_behind = true;
@@ -100,9 +101,6 @@ impl Contacts {
             }
         }
         self.is_behind = false;
-        if self.last_block.0 != agent_start {
-            self.end_unfinished();
-        }
         Ok(true)
     }
 
@@ -115,6 +113,13 @@ impl Contacts {
     pub fn gap(&self) -> Option<ContactGap> {
         let unread = self.is_behind.then_some(ContactGap::Unread);
         self.gaps.keys().next().copied().or(unread)
+    }
+
+    /// The time up to which deleted files may have had entries. `None` if no file is missing.
+    pub fn complete_since(&self) -> Option<Timestamp> {
+        // The writer numbers the files from 1.
+        let oldest = self.oldest.filter(|oldest| oldest.number > 1)?;
+        Some(*self.starts.values().next().unwrap_or(&oldest.newest))
     }
 
     /// Whether the files still hold what was read from them, apart from those that have expired.
@@ -141,7 +146,7 @@ impl Contacts {
         }
         self.sizes.retain(|file, _| *file >= oldest);
         self.gaps.retain(|_, file| *file >= oldest);
-        self.unfinished.retain(|_, (_, last)| last.file >= oldest);
+        self.starts.retain(|file, _| *file >= oldest);
         self.clients.retain(|_, contacts| {
             contacts.retain(|contact| contact.file >= oldest);
             !contacts.is_empty()
@@ -179,10 +184,7 @@ impl Contacts {
     }
 
     fn add_block(&mut self, file: u64, block: &Block) {
-        if self.last_block.0 != block.agent_start {
-            self.end_unfinished();
-        }
-        self.last_block = (block.agent_start, block.at);
+        self.starts.entry(file).or_insert(block.at);
         for entry in &block.entries {
             if block.known_as(entry.client) != Network::of(entry.client, u8::MAX) {
                 self.gaps.insert(ContactGap::Masked, file);
@@ -190,27 +192,10 @@ impl Contacts {
             }
             let contact = Contact {
                 server: entry.server.clone(),
-                at: entry.end.map_or(block.at, |end| end.at),
+                at: last_contact(entry),
                 file,
             };
-            let session = (entry.session, entry.began);
-            if entry.end.is_some() {
-                self.unfinished.remove(&session);
-            } else if self.unfinished.len() < CONTACTS_MAX {
-                let unfinished = (entry.client, contact.clone());
-                self.unfinished.insert(session, unfinished);
-            } else {
-                self.gaps.insert(ContactGap::TooManyClients, file);
-            }
             self.add(entry.client, contact);
-        }
-    }
-
-    /// As in a search, the sessions of an agent that has stopped lasted until it last wrote.
-    fn end_unfinished(&mut self) {
-        let at = self.last_block.1;
-        for (client, contact) in std::mem::take(&mut self.unfinished).into_values() {
-            self.add(client, Contact { at, ..contact });
         }
     }
 
@@ -227,6 +212,15 @@ impl Contacts {
             let file = self.gaps.entry(ContactGap::TooManyClients).or_default();
             *file = new.file.max(*file);
         }
+    }
+}
+
+/// Only a normal end shows that the client was still there. A session that was cut or timed out may
+/// have outlived its client, and so may one that was still open.
+fn last_contact(entry: &JournalEntry) -> Timestamp {
+    match entry.end {
+        Some(end) if matches!(end.reason, CloseReason::Finished | CloseReason::Idle) => end.at,
+        _ => entry.began,
     }
 }
 

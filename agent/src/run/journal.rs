@@ -112,7 +112,10 @@ impl Writers {
 /// expired clients leave the memory even if nobody asks.
 fn summarise(local: &Weak<LocalJournal>) {
     lower_thread_priority();
-    while let Some(updated) = local.upgrade().map(|local| local.update_contacts()) {
+    while let Some(updated) = local
+        .upgrade()
+        .map(|local| local.update_contacts(expiry_now()))
+    {
         // A query reports the error to its user.
         let is_behind = updated.is_ok_and(|is_current| !is_current);
         std::thread::sleep(if is_behind {

@@ -284,8 +284,10 @@ fn devices(last_contact_ms: u64, previous: &[&str]) -> DevicesReply {
         open: 0,
         last_contact_ms,
         previous_servers: previous.iter().map(|path| path.to_string()).collect(),
+        previous_unknown: false,
     };
     DevicesReply {
+        complete_since_ms: NOW - 86_400_000,
         devices: vec![device],
         total: 1,
         ..DevicesReply::default()

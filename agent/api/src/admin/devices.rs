@@ -106,6 +106,8 @@ impl DeviceQuery {
             total: devices.len() as u64,
             silent: self.contacts().map_or_default(|c| c.silent.clone()),
             uncertain: self.is_uncertain(),
+            complete_since_ms: self.contacts().map_or(0, |c| c.complete_since.0),
+            omits_direct: self.contacts().is_some_and(|c| c.omits_direct),
             ..pb::DevicesReply::default()
         }
     }
@@ -114,10 +116,22 @@ impl DeviceQuery {
         self.history.as_ref().map(|history| &history.contacts)
     }
 
-    /// Whether a device may have had a contact that this query cannot see.
-    fn is_uncertain(&self) -> bool {
+    /// Whether even the latest contacts may be missing.
+    fn has_gap(&self) -> bool {
         self.contacts()
             .is_some_and(|contacts| self.lacks_sessions || !contacts.silent.is_empty())
+    }
+
+    /// Whether a device may have had a contact that matters to this query, and that it cannot see.
+    fn is_uncertain(&self) -> bool {
+        let Some(History {
+            contacts,
+            absent_since: Some(since),
+        }) = &self.history
+        else {
+            return self.has_gap();
+        };
+        self.has_gap() || contacts.omits_direct || *since <= contacts.complete_since
     }
 
     /// This and the following functions take all usages of one client.
@@ -131,7 +145,7 @@ impl DeviceQuery {
         self.contacts().is_some_and(|contacts| {
             let current = current_servers(facts, usages);
             let previous = contacts.previous_servers(usages[0].client, &current);
-            path(facts, server).is_some_and(|path| previous.contains(&path))
+            path(facts, server).is_some_and(|path| previous.iter().any(|c| c.server == path))
         })
     }
 
@@ -148,8 +162,8 @@ impl DeviceQuery {
         }
         match contacts.last_contact(usages[0].client) {
             Some(at) => at < *since,
-            // It has only a sticky session. A silent node may have its history. Otherwise it has
-            // none, because it connects directly or was erased.
+            // It has only a sticky session. Its contacts may be among those that the query cannot
+            // see. Otherwise it was erased, or is silent since before the history begins.
             None => self.is_uncertain(),
         }
     }
@@ -158,20 +172,30 @@ impl DeviceQuery {
         let client = usages[0].client;
         let servers = current_servers(facts, usages);
         let open = usages.iter().filter(|usage| usage.is_open).count() as u64;
-        // The latest of an incomplete set of contacts would be a guess.
-        let contacts = self.contacts().filter(|_| !self.is_uncertain());
-        let last_contact = if open > 0 {
-            Some(self.now)
-        } else {
-            contacts.and_then(|c| c.last_contact(client))
-        };
-        pb::Device {
+        let mut device = pb::Device {
             client: client.to_string(),
             open,
-            last_contact_ms: last_contact.map_or(0, |at| at.0),
-            previous_servers: contacts.map_or_default(|c| c.previous_servers(client, &servers)),
             servers,
+            previous_unknown: self.history.is_some(),
+            ..pb::Device::default()
+        };
+        // The latest of an incomplete set of contacts would be a guess.
+        if let Some(contacts) = self.contacts().filter(|_| !self.has_gap())
+            && let Some(last) = contacts.last_contact(client)
+            && last >= contacts.complete_since
+        {
+            let previous = contacts.previous_servers(client, &device.servers);
+            let known = previous
+                .iter()
+                .filter(|c| c.at_ms >= contacts.complete_since.0);
+            device.last_contact_ms = last.0;
+            device.previous_servers = known.map(|c| c.server.clone()).collect();
+            device.previous_unknown = device.previous_servers.len() < previous.len();
         }
+        if open > 0 {
+            device.last_contact_ms = self.now.0;
+        }
+        device
     }
 }
 
@@ -226,7 +250,7 @@ mod tests {
         let summary = pb::JournalReply {
             contacts: Some(pb::NodeContacts {
                 clients: vec![client("10.0.0.1"), client("10.0.0.2")],
-                gap: String::new(),
+                ..pb::NodeContacts::default()
             }),
             ..pb::JournalReply::default()
         };
@@ -259,6 +283,81 @@ mod tests {
                 .map(|d| (&*d.client, d.last_contact_ms));
             assert_eq!(Vec::from_iter(found), [("10.0.0.2", last_contact_ms)]);
             assert_eq!(reply.uncertain, last_contact_ms == 0);
+        }
+    }
+
+    /// An idle node knows that a device used `app/a` at time 3, and `web/b` at time 6. A busy node
+    /// has dropped its records up to `complete_since_ms`.
+    fn ask(complete_since_ms: u64, since: Option<u64>, omits_direct: bool) -> pb::DevicesReply {
+        let facts = ClusterState::default().facts;
+        let servers = [("app/a", 3), ("web/b", 6)].map(|(server, at_ms)| pb::ServerContact {
+            server: server.to_owned(),
+            at_ms,
+        });
+        let idle = pb::NodeContacts {
+            clients: vec![pb::ClientContacts {
+                client: "10.0.0.1".to_owned(),
+                servers: servers.into(),
+            }],
+            ..pb::NodeContacts::default()
+        };
+        let busy = pb::NodeContacts {
+            complete_since_ms,
+            ..pb::NodeContacts::default()
+        };
+        let mut contacts = ClusterContacts::default();
+        contacts.omits_direct = omits_direct;
+        for part in [busy, idle] {
+            let reply = pb::JournalReply {
+                contacts: Some(part),
+                ..pb::JournalReply::default()
+            };
+            contacts.add(&facts, "node", Ok(reply));
+        }
+        let query = DeviceQuery {
+            network: None,
+            server: None,
+            offset: 0,
+            limit: 9,
+            history: Some(History {
+                contacts,
+                absent_since: since.map(Timestamp),
+            }),
+            lacks_sessions: false,
+            now: Timestamp(9),
+        };
+        let unrecorded = Usage::open("10.0.0.2:1".parse().unwrap(), None);
+        query.run(&facts, [unrecorded].into_iter())
+    }
+
+    #[test]
+    fn a_contact_is_unknown_if_another_node_may_have_dropped_a_later_one() {
+        for (complete_since, last_contact, previous, is_unknown) in [
+            (3, 6, "app/a web/b", false),
+            (4, 6, "web/b", true),
+            (7, 0, "", true),
+        ] {
+            let reply = ask(complete_since, None, false);
+            assert_eq!(reply.complete_since_ms, complete_since);
+            let device = &reply.devices[0];
+            assert_eq!(device.last_contact_ms, last_contact);
+            assert_eq!(device.previous_servers.join(" "), previous);
+            assert_eq!(device.previous_unknown, is_unknown);
+            assert!(reply.devices[1].previous_unknown, "it has no record");
+        }
+    }
+
+    #[test]
+    fn an_absence_is_certain_only_if_the_history_covers_it() {
+        for (since, omits_direct, uncertain) in [
+            (Some(8), false, false),
+            (Some(7), false, true),
+            (Some(8), true, true),
+            (None, true, false),
+        ] {
+            let reply = ask(7, since, omits_direct);
+            assert_eq!(reply.uncertain, uncertain, "{since:?} {omits_direct}");
+            assert_eq!(reply.omits_direct, omits_direct);
         }
     }
 }

@@ -615,7 +615,7 @@ impl ControlService {
             };
             (member, reply.map_err(|why| why.message().to_owned()))
         });
-        let mut contacts = ClusterContacts::default();
+        let mut contacts = ClusterContacts::new(&facts, cx.env.clock.expiry_time());
         for (member, reply) in join_all(parts).await {
             contacts.add(&facts, &member.name, reply);
         }

@@ -74,3 +74,26 @@ fn write_errors_and_losses_are_reported() {
         "the connection history is missing 3 sessions"
     );
 }
+
+#[test]
+fn a_loss_outlasts_its_error_and_a_restart() {
+    let dir = tempfile::tempdir().unwrap();
+    let drops = Arc::new(AtomicU64::new(0));
+    let counted = drops.clone();
+    let here = LocalJournal::new(dir.path(), Timestamp(1), move |_| counted.load(Relaxed));
+    assert_eq!(complete_since(&here, 2), 0);
+    here.note(SessionOutput::Journal, 3, Some("disk full".to_owned()));
+    here.note(SessionOutput::Journal, 0, None);
+    // Without the directory, the time cannot be saved.
+    here.update_contacts(Timestamp(3)).unwrap();
+    assert_eq!(complete_since(&here, 4), 3);
+    std::fs::create_dir(&here.dir).unwrap();
+    drops.store(1, Relaxed);
+    assert_eq!(complete_since(&here, 5), 5);
+    let restarted = LocalJournal::new(dir.path(), Timestamp(6), |_| 0);
+    assert_eq!(complete_since(&restarted, 7), 5);
+}
+
+fn complete_since(journal: &LocalJournal, now: u64) -> u64 {
+    journal.contacts(Timestamp(now)).unwrap().complete_since_ms
+}

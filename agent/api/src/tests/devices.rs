@@ -2,28 +2,34 @@
 
 use super::rebalance::uneven;
 use super::*;
+use crate::journal::ClusterContacts;
 use crate::test_cluster::PausedClock;
 use ha_connection_history::Journal;
 use ha_core::base::time::Timestamp;
-use ha_core::model::Protocol;
+use ha_core::model::{ForwardMode, Protocol};
 use ha_core::routing::close::CloseReason;
 use ha_core::routing::journal::{JournalEntry, SessionEnd};
+use ha_core::state::events::EventKind;
 use ha_node::environment::Clock as _;
+
+/// The times of the recorded sessions count from here, which is after the cluster's creation.
+const START: u64 = 1_800_000_030_000;
 
 #[tokio::test(start_paused = true)]
 async fn fifty_thousand_devices_are_filtered_and_paged() {
-    let cluster = uneven(1, 50_000).await;
-    for (network, server, offset, total, listed, first) in [
-        ("", "", 0, 50_000, 1000, Some("10.64.0.0")),
-        ("", "app/a", 49_999, 50_000, 1, Some("10.64.195.79")),
-        ("10.64.190.0/24", "", 9, 256, 247, Some("10.64.190.9")),
-        ("", "app/b", 0, 0, 0, None),
+    let cluster = uneven(1, 50_001).await;
+    for (network, server, offset, limit, total, listed, first) in [
+        ("", "", 0, 0, 50_001, 1000, Some("10.64.0.0")),
+        ("", "", 0, u32::MAX, 50_001, 50_000, Some("10.64.0.0")),
+        ("", "app/a", 50_000, 0, 50_001, 1, Some("10.64.195.80")),
+        ("10.64.190.0/24", "", 9, 0, 256, 247, Some("10.64.190.9")),
+        ("", "app/b", 0, 0, 0, 0, None),
     ] {
         let request = pb::DevicesRequest {
             network: network.to_owned(),
             server: server.to_owned(),
             offset,
-            limit: 0,
+            limit,
         };
         let reply = cluster
             .admin(1)
@@ -41,6 +47,7 @@ async fn fifty_thousand_devices_are_filtered_and_paged() {
 /// `app/b`, device 1 has been quiet since time 100, and device 2 has disappeared after time 200.
 async fn migrated() -> TestCluster {
     let cluster = uneven(3, 2).await;
+    tokio::time::sleep(Timestamp(START + 300).saturating_since(PausedClock.wall())).await;
     record(
         &cluster,
         2,
@@ -60,9 +67,9 @@ fn record(cluster: &TestCluster, node: u8, sessions: &[(u8, &str, u64)]) {
         port: 9100,
         frontend: "raw".into(),
         server: Some(server.into()),
-        began: Timestamp(at - 1),
+        began: Timestamp(START + at - 1),
         end: Some(SessionEnd {
-            at: Timestamp(at),
+            at: Timestamp(START + at),
             reason: CloseReason::Finished,
         }),
         bytes_in: 0,
@@ -74,12 +81,12 @@ fn record(cluster: &TestCluster, node: u8, sessions: &[(u8, &str, u64)]) {
     journal.write(&entries, PausedClock.wall()).unwrap();
 }
 
-fn absent_since(absent_since_ms: u64, server: &str) -> pb::JournalRequest {
+fn absent_since(since: u64, server: &str) -> pb::JournalRequest {
     pb::JournalRequest {
         server: server.to_owned(),
         devices: Some(pb::JournalDevices {
             offset: 0,
-            absent_since_ms,
+            absent_since_ms: if since == 0 { 0 } else { START + since },
         }),
         ..Default::default()
     }
@@ -95,7 +102,11 @@ async fn ask(cluster: &TestCluster, request: pb::JournalRequest) -> pb::DevicesR
 fn rows(reply: &pb::DevicesReply) -> Vec<String> {
     let row = |d: &pb::Device| {
         let previous = d.previous_servers.join(" ");
-        format!("{} {} [{previous}]", d.client, d.last_contact_ms)
+        format!(
+            "{} {} [{previous}]",
+            d.client,
+            d.last_contact_ms.saturating_sub(START)
+        )
     };
     reply.devices.iter().map(row).collect()
 }
@@ -163,4 +174,48 @@ async fn a_history_that_is_off_does_not_claim_that_all_have_come_back() {
     let cluster = TestCluster::start(1, &off).await;
     let refused = cluster.admin(1).journal(absent_since(5, "")).await;
     assert_eq!(refused.unwrap_err().code(), Code::FailedPrecondition);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_time_before_the_history_was_switched_on_is_not_answered() {
+    let off = SITE.replace(
+        "voter_timeout",
+        "history = { retention = \"0s\" }, voter_timeout",
+    );
+    let cluster = TestCluster::start(1, &off).await;
+    tokio::time::sleep(Timestamp(START + 300).saturating_since(PausedClock.wall())).await;
+    cluster
+        .admin(1)
+        .apply(apply(SITE.to_owned()))
+        .await
+        .unwrap();
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    for (since, uncertain) in [(300, true), (10_000, false)] {
+        let reply = cluster.admin(1).journal(absent_since(since, "")).await;
+        assert_eq!(
+            reply.unwrap().into_inner().devices.unwrap().uncertain,
+            uncertain
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_replicated_state_limits_what_the_history_covers() {
+    let cluster = TestCluster::start(1, SITE).await;
+    let mut facts = ha_core::state::Facts::clone(&cluster.consensus(1).facts());
+    let now = Timestamp(START);
+    let young = ClusterContacts::new(&facts, now);
+    assert_eq!(young.complete_since, facts.history[0].at);
+    assert!(!young.omits_direct);
+    let old = ClusterContacts::new(&facts, now + facts.config.journal.keep);
+    assert_eq!(old.complete_since, now);
+
+    let removed = EventKind::MemberRemoved {
+        node: "node-2".to_owned(),
+    };
+    std::sync::Arc::make_mut(&mut facts.events).add(now, removed, "");
+    std::sync::Arc::make_mut(&mut facts.config).frontends[0].forward = ForwardMode::Direct;
+    let changed = ClusterContacts::new(&facts, now + Duration::from_secs(1));
+    assert_eq!(changed.complete_since, now);
+    assert!(changed.omits_direct);
 }

@@ -1,8 +1,7 @@
 use super::*;
 use crate::Journal;
 use ha_core::model::{self, Protocol};
-use ha_core::routing::close::CloseReason;
-use ha_core::routing::journal::{JournalEntry, SessionEnd};
+use ha_core::routing::journal::SessionEnd;
 use std::time::Duration;
 
 const DAY: u64 = 86_400_000;
@@ -30,13 +29,9 @@ impl History {
         self.journal.write(&entries, Timestamp(at)).unwrap();
     }
 
-    fn summary(&mut self) -> Vec<String> {
-        self.summary_for(RUNNING)
-    }
-
     /// One sorted line for each contact.
-    fn summary_for(&mut self, agent_start: Timestamp) -> Vec<String> {
-        while !self.contacts.update(self.dir.path(), agent_start).unwrap() {}
+    fn summary(&mut self) -> Vec<String> {
+        while !self.contacts.update(self.dir.path()).unwrap() {}
         let mut lines = Vec::new();
         for (client, contacts) in self.contacts.iter() {
             for Contact { server, at, .. } in contacts {
@@ -106,7 +101,7 @@ fn a_large_history_is_read_in_steps_and_is_a_gap_until_the_last() {
         std::fs::write(files::path(dir, corrupt), vec![0; STEP_BYTES as usize]).unwrap();
     }
     for gap in [Some(ContactGap::Unread), Some(ContactGap::Unread), None] {
-        let is_done = history.contacts.update(dir, RUNNING).unwrap();
+        let is_done = history.contacts.update(dir).unwrap();
         assert_eq!((is_done, history.contacts.gap()), (gap.is_none(), gap));
     }
     assert_eq!(history.summary(), [format!("10.0.0.1 a/1 {}", 2 * DAY)]);
@@ -119,8 +114,10 @@ fn contacts_expire_with_their_file() {
     history.write(2, "a/1", 1);
     history.write(2, "a/2", 20 * DAY);
     assert_eq!(history.summary().len(), 3);
+    assert_eq!(history.contacts.complete_since(), None);
     history.journal.maintain(Timestamp(31 * DAY)).unwrap();
     assert_eq!(history.summary(), [format!("10.0.0.2 a/2 {}", 20 * DAY)]);
+    assert_eq!(history.contacts.complete_since(), Some(Timestamp(20 * DAY)));
 }
 
 #[test]
@@ -155,18 +152,34 @@ fn a_history_that_was_switched_off_is_forgotten_although_its_file_number_returns
 }
 
 #[test]
-fn a_session_that_a_crash_cut_lasted_until_the_last_write() {
-    let mut history = History::new();
-    let open = [entry(1, "a/1", 1), entry(2, "a/1", 2)];
-    let open = open.map(|entry| JournalEntry { end: None, ..entry });
-    history.journal.write(&open, Timestamp(2)).unwrap();
-    history.write(2, "a/1", 2);
-    history.write(3, "a/1", 9);
-    let others = ["10.0.0.2 a/1 2", "10.0.0.3 a/1 9"];
-    assert_eq!(history.summary()[0], "10.0.0.1 a/1 2");
-    let restarted = history.summary_for(Timestamp(20));
-    assert_eq!(restarted[0], "10.0.0.1 a/1 9");
-    assert_eq!(restarted[1..], others);
+fn only_a_normal_end_is_a_contact() {
+    for (reason, at) in [
+        (Some(CloseReason::Finished), 9),
+        (Some(CloseReason::Idle), 9),
+        (Some(CloseReason::LeaseEnded), 1),
+        (Some(CloseReason::ServerDown), 1),
+        (Some(CloseReason::ClientAbort), 1),
+        (Some(CloseReason::ClientTimeout), 1),
+        (None, 1),
+    ] {
+        let mut history = History::new();
+        let mut session = entry(1, "a/1", 1);
+        session.end = None;
+        history
+            .journal
+            .write(&[session.clone()], Timestamp(5))
+            .unwrap();
+        session.end = reason.map(|reason| SessionEnd {
+            at: Timestamp(9),
+            reason,
+        });
+        history.journal.write(&[session], Timestamp(9)).unwrap();
+        assert_eq!(
+            history.summary(),
+            [format!("10.0.0.1 a/1 {at}")],
+            "{reason:?}"
+        );
+    }
 }
 
 #[test]

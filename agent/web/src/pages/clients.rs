@@ -141,6 +141,12 @@ async fn criteria(request: &PageRequest<'_>) -> Result<Search, FieldError> {
     search.at_ms = past_time(request, "at")?.map(|period| *period.end());
     // In a request, 0 means no limit.
     search.absent_since_ms = past_time(request, "since")?.map(|period| *period.start().max(&1));
+    if search.absent_since_ms.is_some() && !search.address.is_empty() {
+        return Err(FieldError::new(
+            "since",
+            "This filter applies only to a list. Clear it, or enter a subnet instead of one device.",
+        ));
+    }
     Ok(search)
 }
 

@@ -16,6 +16,9 @@ use std::net::IpAddr;
 /// The number of devices per page.
 pub const PAGE_SIZE: u32 = 50;
 const UNKNOWN: &str = "unknown";
+const OMITS_DIRECT: &str = "The history does not record direct connections, so they do not count as contacts once they have ended.";
+const BEFORE_HISTORY: &str =
+    "The history does not reach back to the time that you entered, so devices may be missing.";
 
 /// The devices that match a search.
 #[derive(Default)]
@@ -34,6 +37,11 @@ impl DeviceList {
         let address = device.client.parse().ok();
         let name = address.and_then(|address| self.names.get(&address));
         name.unwrap_or(&HostName::Missing)
+    }
+
+    fn is_before_history(&self) -> bool {
+        self.absent_since_ms
+            .is_some_and(|since| since <= self.found.complete_since_ms)
     }
 }
 
@@ -109,17 +117,18 @@ fn heading(list: &DeviceList) -> Markup {
 
 fn notes(status: &StatusReply, list: &DeviceList) -> Markup {
     let found = &list.found;
-    let has_direct = status.frontends.iter().any(|f| f.forward == "direct");
     html! {
         p.quiet {
             @if list.has_contacts {
                 "A device is listed while it is in the connection history, or has an open connection or a sticky session."
-                @if has_direct { " The history does not record direct connections, so they do not count as contacts once they have ended." }
+                " The history covers the time since " (time(found.complete_since_ms)) ". Devices that went silent before then may be missing."
+                @if found.omits_direct { " " (OMITS_DIRECT) }
             } @else {
                 "A device is listed while it has an open connection or a sticky session. Last contacts also cover the other devices, and that lookup is recorded in the audit log."
             }
         }
         @if let Some(old) = &found.may_be_old { p.note.bad { "This page may be out of date: " (prose(&old.why)) } }
+        @if list.is_before_history() { p.note.bad { (BEFORE_HISTORY) } }
         @for silent in &found.silent {
             p.note.bad { "Last contacts are " (UNKNOWN) ", and devices may be missing. " (silent.node) ": " (silent.why) "." }
         }
@@ -162,7 +171,7 @@ fn row(status: &StatusReply, list: &DeviceList, device: &Device) -> Markup {
                 }
                 td data-label="Previous server" {
                     @for path in &device.previous_servers { div { (server_link(status, path)) } }
-                    @if list.found.uncertain { span.quiet { (UNKNOWN) } }
+                    @if device.previous_unknown { span.quiet { (UNKNOWN) } }
                 }
             }
         }
@@ -186,11 +195,10 @@ pub fn csv(list: &DeviceList) -> String {
         } else {
             UNKNOWN.to_owned()
         };
-        let previous = if list.has_contacts && !list.found.uncertain {
-            device.previous_servers.join(" ")
-        } else {
-            UNKNOWN.to_owned()
-        };
+        let mut previous = device.previous_servers.clone();
+        if !list.has_contacts || device.previous_unknown {
+            previous.push(UNKNOWN.to_owned());
+        }
         let servers = device.servers.join(" ");
         let open = device.open.to_string();
         file += &quoted(&[
@@ -199,20 +207,35 @@ pub fn csv(list: &DeviceList) -> String {
             &servers,
             &open,
             &last_contact,
-            &previous,
+            &previous.join(" "),
             "",
         ]);
         file += "\r\n";
     }
-    for note in omissions(&list.found) {
+    if list.has_contacts {
+        let since = utc(list.found.complete_since_ms).replace('Z', " UTC");
+        let note = format!(
+            "The history covers the time since {since}. Devices that went silent before then may be missing."
+        );
+        file += &quoted(&["", "", "", "", "", "", &note]);
+        file += "\r\n";
+    }
+    for note in omissions(list) {
         file += &quoted(&[UNKNOWN, "", "", "", "", "", &note]);
         file += "\r\n";
     }
     file
 }
 
-fn omissions(found: &DevicesReply) -> Vec<String> {
+fn omissions(list: &DeviceList) -> Vec<String> {
+    let found = &list.found;
     let mut notes = Vec::new();
+    if list.is_before_history() {
+        notes.push(BEFORE_HISTORY.to_owned());
+    }
+    if found.omits_direct {
+        notes.push(OMITS_DIRECT.to_owned());
+    }
     if let Some(old) = &found.may_be_old {
         notes.push(format!("This list may be out of date: {}", old.why));
     }
@@ -290,7 +313,7 @@ mod tests {
             ..DeviceList::default()
         };
         assert!(page("", &devices).contains("0 devices not seen since"));
-        assert_eq!(csv(&devices).lines().count(), 1);
+        assert_eq!(csv(&devices).lines().count(), 2);
         devices.found.uncertain = true;
         devices.found.silent.push(JournalSilence {
             node: "node-2".into(),
@@ -301,6 +324,39 @@ mod tests {
         assert!(page.contains("node-2: its agent is unreachable"), "{page}");
         assert!(!page.contains("0 devices"), "{page}");
         let note = r#""unknown","","","","","","Devices may be missing. node-2: its agent is unreachable""#;
-        assert_eq!(csv(&devices).lines().nth(1), Some(note));
+        assert_eq!(csv(&devices).lines().nth(2), Some(note));
+    }
+
+    #[test]
+    fn the_page_and_the_export_say_what_the_history_does_not_cover() {
+        let mut devices = DeviceList {
+            has_contacts: true,
+            absent_since_ms: Some(5000),
+            ..DeviceList::default()
+        };
+        devices.found.complete_since_ms = 7000;
+        devices.found.omits_direct = true;
+        for text in [page("", &devices), csv(&devices)] {
+            for part in ["1970-01-01 00:00:07 UTC", BEFORE_HISTORY, OMITS_DIRECT] {
+                assert!(text.contains(part), "{part}: {text}");
+            }
+        }
+    }
+
+    #[test]
+    fn an_unknown_previous_server_differs_from_none() {
+        for previous_unknown in [false, true] {
+            let mut devices = DeviceList {
+                has_contacts: true,
+                ..DeviceList::default()
+            };
+            devices.found.devices.push(Device {
+                last_contact_ms: 1,
+                previous_unknown,
+                ..Device::default()
+            });
+            assert_eq!(page("", &devices).contains(UNKNOWN), previous_unknown);
+            assert_eq!(csv(&devices).contains(UNKNOWN), previous_unknown);
+        }
     }
 }

@@ -44,7 +44,8 @@ async fn the_export_has_the_time_that_the_page_has_shown() {
     let (_, file) = get(&agent, &format!("/clients.csv?{query}"), Access::Admin).await;
     let row =
         r#""10.0.7.21","'=<b>printer","ts/primary-1","0","2027-01-15 07:59:00","ts/primary-2","""#;
-    assert_eq!(Vec::from_iter(file.lines().skip(1)), [row]);
+    let period = r#""","","","","","","The history covers the time since 2027-01-14 08:00:00 UTC. Devices that went silent before then may be missing.""#;
+    assert_eq!(Vec::from_iter(file.lines().skip(1)), [row, period]);
 }
 
 #[tokio::test]
@@ -58,4 +59,14 @@ async fn an_invalid_time_is_shown_beside_its_field() {
     assert!(!page.contains("<b>"), "{page}");
     let (code, _) = get(&agent, "/clients.csv?since=x", Access::Admin).await;
     assert_eq!(code, 400);
+}
+
+#[tokio::test]
+async fn a_time_is_refused_together_with_one_device() {
+    let agent = MockAgent::new();
+    let (_, page) = get(&agent, "/clients?client=10.0.7.21&since=1h", Access::Admin).await;
+    let error = "id=\"notes-since\"><p class=\"error\"";
+    assert!(page.contains(error), "{page}");
+    let (_, page) = get(&agent, "/clients?client=10.0.7&since=1h", Access::Admin).await;
+    assert!(!page.contains(error), "{page}");
 }
