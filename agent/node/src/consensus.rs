@@ -25,7 +25,6 @@ pub mod peer_addresses;
 pub mod recovery;
 mod replica_wait;
 pub mod revert_guard;
-mod shared_evidence;
 pub(crate) mod shutdown;
 mod takeover;
 pub mod terms;
@@ -795,6 +794,13 @@ impl<R: Runtime> Consensus<R> {
         let metrics = metrics.borrow_watched();
         let known = metrics.membership_config.membership().get_node(&node)?;
         Some(self.peer_addresses.of(node, &known.addr))
+    }
+
+    /// The other members that could own the VIP.
+    pub(crate) fn other_servers(&self) -> Vec<NodeId> {
+        let facts = self.facts();
+        let others = facts.members.keys().filter(|node| **node != self.me());
+        others.copied().filter(|n| facts.is_server(*n)).collect()
     }
 
     /// Returns the status if the active membership differs from `seen`. Lease grants must never be

@@ -33,6 +33,7 @@ pub mod recovery;
 mod report;
 mod restarts;
 mod revert_guard;
+mod shared_evidence;
 pub mod shutdown;
 pub mod sticky_writer;
 mod stored_state;

@@ -1,3 +1,5 @@
+//! Tests of the summary of each client's last contacts.
+
 use super::*;
 use crate::Journal;
 use ha_core::model::{self, Protocol};

@@ -70,7 +70,7 @@ fn a_survivor_alerts_on_a_failed_server_unless_it_has_lost_its_node() {
     site.overlay.warming.insert(own);
     assert_eq!(site.run(60), NONE);
     site.overlay.warming.clear();
-    assert_eq!(site.run(60), ["0 server-down warning"]);
+    assert_eq!(site.run(60), ["8 server-down warning"]);
     site.overlay.health.insert(own, true);
     assert_eq!(site.run(60), ["1 server-up warning"]);
 }

@@ -1,7 +1,7 @@
 //! Sends the VIP owner's [`SharedEvidence`] to the other servers, away from the lease's path.
 
-use super::Consensus;
-use super::types::Runtime;
+use crate::consensus::Consensus;
+use crate::consensus::types::Runtime;
 use crate::driver::DriverHandle;
 use crate::environment::{Boxed, Call, CallTarget};
 use futures_util::StreamExt as _;
@@ -72,17 +72,10 @@ impl<R: Runtime> Consensus<R> {
         }
     }
 
-    /// The other members that could own the VIP.
-    pub(super) fn other_servers(&self) -> Vec<NodeId> {
-        let facts = self.facts();
-        let others = facts.members.keys().filter(|node| **node != self.me());
-        others.copied().filter(|n| facts.is_server(*n)).collect()
-    }
-
     /// `None` unless this node answers for the VIP. A standby does not wake the lease thread.
     async fn own_evidence(&self, driver: &DriverHandle) -> Option<SharedEvidence> {
         let (machine, _) = self.machine()?;
-        if !machine.owns_vip() || self.versions.writes() < VERSION {
+        if !machine.owns_vip() || self.versions().writes() < VERSION {
             return None;
         }
         let now = self.now();
