@@ -164,7 +164,7 @@ fn a_user_cuts_the_power_stops_a_spooler_patches_and_rebalances() {
         "{}; ./ha-cli status",
         from("export HA_ADDRESS")
     )));
-    assert!(status.contains("printing/server-node-3"), "{status}");
+    assert!(status.contains("Print spooler on node-3"), "{status}");
 
     let browser = Browser::start(pc, true);
     browser.look_as(1280, 960, "light");
