@@ -7,7 +7,7 @@ mod servers;
 mod tests;
 
 pub use incidents::Incident;
-pub use servers::{ServerReport, devices, fault_label, fault_ms};
+pub use servers::{ServerReport, devices, fault_label, fault_ms, fault_summary};
 
 use ha_config::month::{Month, zone_name};
 use ha_config::time_text::TimeZone;

@@ -2,8 +2,7 @@
 //!
 //! A name is shown only if it leads back to its object. Otherwise the identifier stays.
 
-use ha_core::base::units::{count, measured};
-use ha_proto::control::{EventRecord, Fault, Spread, StatusReply};
+use ha_proto::control::{EventRecord, Spread, StatusReply};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Joins a backend and a machine. No identifier contains it.
@@ -49,20 +48,6 @@ pub fn event_text(event: &EventRecord) -> &str {
     wordings
         .find(|text| !text.is_empty())
         .unwrap_or(&event.text)
-}
-
-/// The length and the effect of a fault: `lasted 29.0 s, 400 devices, 2 jobs cut`.
-pub fn fault_summary(fault: &Fault) -> String {
-    let mut parts = vec![if fault.is_ongoing {
-        "ongoing".to_owned()
-    } else {
-        format!("lasted {}", measured(crate::availability::fault_ms(fault)))
-    }];
-    parts.extend(fault.devices.map(|devices| count(devices.into(), "device")));
-    if fault.jobs_cut > 0 {
-        parts.push(format!("{} cut", count(fault.jobs_cut.into(), "job")));
-    }
-    parts.join(", ")
 }
 
 impl Names {

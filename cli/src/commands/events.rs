@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use ha_admin_client::names::{event_text, fault_summary};
+use ha_admin_client::availability::fault_summary;
+use ha_admin_client::names::event_text;
 use ha_core::base::text::printable;
 use ha_core::model::check::HealthReason;
 use ha_core::state::events::label::label;

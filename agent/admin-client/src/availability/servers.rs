@@ -1,7 +1,7 @@
 //! Adds up the faults of each server and node in the monthly report.
 
 use crate::names::server_title;
-use ha_core::base::units::measured;
+use ha_core::base::units::{count, measured};
 use ha_core::control::conditions::ConditionKind::{NodeDown, ServerDown, ServerHung};
 use ha_proto::control::{Fault, StatusReply};
 use serde::Serialize;
@@ -125,6 +125,20 @@ pub(super) fn is_hang(fault: &Fault) -> bool {
 
 pub fn fault_ms(fault: &Fault) -> u64 {
     fault.end_ms.saturating_sub(fault.start_ms)
+}
+
+/// The length and the effect of a fault: `lasted 29.0 s, 400 devices, 2 jobs cut`.
+pub fn fault_summary(fault: &Fault) -> String {
+    let mut parts = vec![if fault.is_ongoing {
+        "ongoing".to_owned()
+    } else {
+        format!("lasted {}", measured(fault_ms(fault)))
+    }];
+    parts.extend(fault.devices.map(|devices| count(devices.into(), "device")));
+    if fault.jobs_cut > 0 {
+        parts.push(format!("{} cut", count(fault.jobs_cut.into(), "job")));
+    }
+    parts.join(", ")
 }
 
 /// The type of a fault in the report.
