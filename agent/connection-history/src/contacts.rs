@@ -60,6 +60,8 @@ pub struct Contacts {
     /// The time of each file's first block.
     starts: BTreeMap<u64, Timestamp>,
     oldest: Option<JournalFile>,
+    /// A standby writes nothing, so this can be long before the oldest entry.
+    deleted_until: Option<Timestamp>,
     /// The size that each file had when it was read.
     sizes: BTreeMap<u64, u64>,
     position: Position,
@@ -88,6 +90,9 @@ impl Contacts {
         }
         self.forget_before(files.first().map_or(0, |oldest| oldest.number));
         self.oldest = files.first().copied();
+        self.deleted_until = self
+            .oldest
+            .and_then(|oldest| files::deleted_until(dir, oldest.number.checked_sub(1)?));
         let first = self.position.file;
         let mut begun = 0;
         self.is_behind = true;
@@ -119,7 +124,8 @@ impl Contacts {
     pub fn complete_since(&self) -> Option<Timestamp> {
         // The writer numbers the files from 1.
         let oldest = self.oldest.filter(|oldest| oldest.number > 1)?;
-        Some(*self.starts.values().next().unwrap_or(&oldest.newest))
+        let first_entry = self.starts.values().next().unwrap_or(&oldest.newest);
+        self.deleted_until.or(Some(*first_entry))
     }
 
     /// Whether the files still hold what was read from them, apart from those that have expired.

@@ -9,6 +9,8 @@ use std::time::{Duration, UNIX_EPOCH};
 const EXTENSION: &str = "journal";
 /// The extension of a file that is being rewritten.
 pub(crate) const UNFINISHED: &str = "new";
+/// Holds the number and the time of the last file that was deleted.
+const DELETED: &str = "deleted";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct JournalFile {
@@ -36,6 +38,20 @@ pub(crate) fn modified(at: Timestamp) -> std::time::SystemTime {
 
 pub(crate) fn path(dir: &Path, number: u64) -> PathBuf {
     dir.join(format!("{number:010}.{EXTENSION}"))
+}
+
+pub(crate) fn note_deleted(dir: &Path, file: JournalFile) -> io::Result<()> {
+    fs::write(
+        dir.join(DELETED),
+        format!("{} {}", file.number, file.newest.0),
+    )
+}
+
+/// When the deleted file with this number was last written, if that is known.
+pub(crate) fn deleted_until(dir: &Path, number: u64) -> Option<Timestamp> {
+    let text = fs::read_to_string(dir.join(DELETED)).ok()?;
+    let time = text.strip_prefix(&format!("{number} "))?;
+    time.parse().ok().map(Timestamp)
 }
 
 /// Removes the leftovers of an interrupted rewrite. The original file is still intact.

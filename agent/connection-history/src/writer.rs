@@ -205,7 +205,10 @@ impl Journal {
             all -= known.size;
             gone += 1;
         }
-        self.known.drain(..gone);
+        if let Some(last) = self.known.drain(..gone).next_back() {
+            // Without the note, readers only claim less.
+            files::note_deleted(&self.dir, last).ok();
+        }
         if self.known.is_empty() {
             self.open = None;
         }

@@ -119,7 +119,7 @@ fn contacts_expire_with_their_file() {
     assert_eq!(history.contacts.complete_since(), None);
     history.journal.maintain(Timestamp(31 * DAY)).unwrap();
     assert_eq!(history.summary(), [format!("10.0.0.2 a/2 {}", 20 * DAY)]);
-    assert_eq!(history.contacts.complete_since(), Some(Timestamp(20 * DAY)));
+    assert_eq!(history.contacts.complete_since(), Some(Timestamp(1)));
 }
 
 #[test]
