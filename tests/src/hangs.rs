@@ -13,7 +13,7 @@ use crate::system::System as _;
 /// Long enough for a request to count as unanswered when its client gives up.
 pub const PATIENCE: Duration = Duration::from_secs(5);
 
-fn address(device: u8) -> IpAddr {
+pub fn address(device: u8) -> IpAddr {
     IpAddr::from([10, 78, 0, device])
 }
 

@@ -31,11 +31,11 @@ use std::time::Duration;
 
 /// How long one round waits for its notes to be committed. The next round repeats the rest.
 const RECORD_WITHIN: Duration = Duration::from_secs(3);
-/// Holds the start of an announced loss of quorum, so that its end is sent after a restart too.
-const QUORUM_MARKER: &str = "quorum-lost";
-/// The same for the other alerts that this node announced itself.
-const OUTAGES_MARKER: &str = "open-outages";
-/// Each marker keeps this much space, so that a full disk still has room for it.
+/// Holds the alerts that this node announced itself, so that their ends are sent after a restart too.
+const MARKER: &str = "open-outages";
+/// The data directory of record version 6 has the alert about the quorum in this file.
+const V6_QUORUM_MARKER: &str = "quorum-lost";
+/// The marker keeps this much space, so that a full disk still has room for it.
 const MARKER_SIZE: usize = 4096;
 
 /// The conditions that this node has observed.
@@ -135,20 +135,8 @@ impl ConditionWatch {
         (found, signs)
     }
 
-    /// When this node first observed a current condition.
-    pub(crate) fn since(&self, condition: &Condition) -> Option<Timestamp> {
-        lock(&self.tracker).since(condition)
-    }
-
-    /// When the fault behind each current condition began.
-    pub(crate) fn starts(&self, conditions: &[Condition], facts: &Facts) -> Vec<Option<Timestamp>> {
-        let tracker = lock(&self.tracker);
-        let known = tracker.faults(facts);
-        Vec::from_iter(
-            conditions
-                .iter()
-                .map(|c| tracker.start_of(c, facts, &known)),
-        )
+    pub(crate) fn with_tracker<T>(&self, read: impl FnOnce(&Tracker) -> T) -> T {
+        read(&lock(&self.tracker))
     }
 
     /// The record of faults, with those that only this node knows.
@@ -193,7 +181,7 @@ impl ConditionWatch {
     }
 
     async fn count_devices(&self, facts: &Facts) {
-        let stick = self.cx.consensus.read().stick;
+        let stick = self.cx.consensus.sticky_sessions();
         let earlier = lock(&self.earlier_stick).replace(stick.clone());
         if !lock(&self.tracker).needs_devices() {
             return;
@@ -271,32 +259,24 @@ impl ConditionWatch {
         Some((changes, standing))
     }
 
-    async fn save_markers(&self) {
-        let since = lock(&self.tracker).quorum_lost_at();
-        let outages = lock(&self.tracker).raised();
-        for (name, text) in [
-            (
-                QUORUM_MARKER,
-                since.map_or_else(String::new, |at| at.0.to_string()),
-            ),
-            (OUTAGES_MARKER, outages),
-        ] {
-            let path = self.data_dir.join(name);
-            let saved = tokio::task::spawn_blocking(move || write_marker(&path, &text));
-            // A hanging disk must not stop the observation.
-            if let Ok(Ok(Err(error))) = tokio::time::timeout(STEP_EVERY / 2, saved).await {
-                tracing::warn!(%error, file = %self.data_dir.join(name).display(), "cannot update the record of open alerts");
-            }
+    async fn save_marker(&self) {
+        let alerts = lock(&self.tracker).raised();
+        let data_dir = self.data_dir.clone();
+        let saved = tokio::task::spawn_blocking(move || write_marker(&data_dir, &alerts));
+        // A hanging disk must not stop the observation.
+        if let Ok(Ok(Err(error))) = tokio::time::timeout(STEP_EVERY / 2, saved).await {
+            tracing::warn!(%error, file = %self.data_dir.join(MARKER).display(), "cannot update the record of open alerts");
         }
     }
 
-    fn load_markers(&self) {
+    fn load_marker(&self) {
         let read = |name| std::fs::read_to_string(self.data_dir.join(name)).unwrap_or_default();
-        if let Ok(since) = read(QUORUM_MARKER).trim().parse() {
-            lock(&self.tracker).resume_quorum_loss(Timestamp(since));
+        let mut tracker = lock(&self.tracker);
+        tracker.resume_raised(&read(MARKER));
+        if !read(V6_QUORUM_MARKER).trim().is_empty() {
+            let kind = ConditionKind::QuorumLost.word();
+            tracker.resume_raised(&format!("{kind}/{}", self.cx.member.name));
         }
-        let outages = read(OUTAGES_MARKER);
-        lock(&self.tracker).resume_raised(&outages);
     }
 }
 
@@ -349,8 +329,8 @@ pub(crate) async fn watch_conditions(
     channels: impl Fn() -> Vec<Condition>,
 ) {
     let cx = &watch.cx;
-    watch.load_markers();
-    watch.save_markers().await;
+    watch.load_marker();
+    watch.save_marker().await;
     // Unset until this node has caught up, so that old changes are not logged again.
     let mut logged: Option<Arc<Facts>> = None;
     let mut caught_up = pin!(cx.consensus.caught_up());
@@ -383,7 +363,7 @@ pub(crate) async fn watch_conditions(
             send_directly(alert);
         }
         if has_alerts {
-            watch.save_markers().await;
+            watch.save_marker().await;
         }
         tokio::time::timeout(RECORD_WITHIN, record(cx, notes))
             .await
@@ -409,16 +389,17 @@ pub(crate) async fn watch_conditions(
 
 /// Overwrites the file in place and pads it with empty lines. Truncating it first would give its
 /// space to the program that fills the disk.
-fn write_marker(path: &Path, text: &str) -> std::io::Result<()> {
+fn write_marker(data_dir: &Path, text: &str) -> std::io::Result<()> {
     let padded = format!("{text:\n<MARKER_SIZE$}");
     let mut options = std::fs::File::options();
     let mut file = options
         .write(true)
         .create(true)
         .truncate(false)
-        .open(path)?;
+        .open(data_dir.join(MARKER))?;
     file.write_all(padded.as_bytes())?;
-    file.set_len(padded.len() as u64)
+    file.set_len(padded.len() as u64)?;
+    ha_os::fs::remove_if_exists(&data_dir.join(V6_QUORUM_MARKER))
 }
 
 const fn severity_of(alert: &TypedEvent) -> Severity {

@@ -6,6 +6,7 @@ use crate::context::Context;
 use crate::context::quorum::QuorumLoss;
 use crate::error::RequestError;
 use crate::permissions::{Permission, authorize};
+use ha_admin_client::availability::fault_summary;
 use ha_admin_client::names::Names;
 use ha_admin_client::vip_moves;
 use ha_core::base::units::millis;
@@ -73,21 +74,24 @@ pub(crate) fn events(
             let log = &facts.events;
             let later = log.after(seq).filter(|e| e.at.0 >= r.since_ms);
             let described = later.map(|e| (e, describe_event(&facts, &e.what, Wording::Display)));
+            // A rating reads the whole log, so a poll without news skips it.
+            let ratings = LazyLock::new(|| ratings(&facts, &conditions.faults(&facts)));
+            let now = cx.env.clock.wall();
             let matching = described.filter(|(e, line)| {
-                has_words(line, &wanted) || matches_elsewhere(&facts, &names, e, &wanted)
+                has_words(line, &wanted)
+                    || matches_elsewhere(&facts, &names, e, &wanted)
+                    || ratings
+                        .get(&e.seq)
+                        .and_then(|(_, fault)| fault.as_ref())
+                        .is_some_and(|fault| {
+                            has_words(&fault_summary(&describe_fault(fault, now)), &wanted)
+                        })
             });
             let mut found: Vec<_> = matching.map(|(e, line)| (e.clone(), line)).collect();
             if first && r.limit > 0 && found.len() > r.limit as usize {
                 found.drain(..found.len() - r.limit as usize);
             }
             (seq, first) = (log.last_seq(), false);
-            // A rating reads the whole log, so a poll without news skips it.
-            let ratings = if found.is_empty() {
-                BTreeMap::new()
-            } else {
-                ratings(&facts, &conditions.faults(&facts))
-            };
-            let now = cx.env.clock.wall();
             for (e, text) in found {
                 let (severity, fault) = ratings.get(&e.seq).cloned().unwrap_or_default();
                 let record = pb::EventRecord {

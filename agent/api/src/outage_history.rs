@@ -251,19 +251,8 @@ impl OutageHistory {
         tokio::select! {
             biased;
             () = sampling => {}
-            () = self.keep_surveying(samples.clone()) => {}
             () = self.keep_delivering_faults(samples.clone()) => {}
             () = self.keep_delivering(samples) => {}
-        }
-    }
-
-    /// A survey can take longer than the interval between two samples.
-    async fn keep_surveying(&self, mut samples: watch::Receiver<Option<Sample>>) {
-        while samples.changed().await.is_ok() {
-            if lock(&self.observer).needs_survey() {
-                let result = self.cx.env.addresses.survey(Vec::new()).await;
-                lock(&self.observer).on_survey(result);
-            }
         }
     }
 

@@ -6,7 +6,7 @@ use crate::counters::CounterService;
 use crate::direct::counts::{Count, DirectCounts};
 use crate::error::RequestError;
 use crate::journal::LocalJournal;
-use crate::status::{frontend_status, server_status};
+use crate::status::tables::{frontend_status, server_status};
 use crate::tickle::Tickles;
 use ha_core::base::id::ServerId;
 use ha_core::base::time::{Instant, Timestamp};

@@ -30,7 +30,6 @@ mod monitor;
 mod naming;
 mod patch_night;
 mod pauses;
-mod problems;
 mod proxy;
 mod rebalancing;
 mod scenario;
@@ -75,7 +74,7 @@ pub struct Model {
     services: services::Services,
     truth: truth::Truth,
     history: history::History,
-    markers: [monitor::Markers; 4],
+    markers: [String; 4],
     mailers: [mailer::Memory; 4],
     mailbox: mailbox::Mailbox,
     affinity: affinity::Affinity,
@@ -138,6 +137,18 @@ impl Site {
         agents.any(|a| a.consensus.has_storage_failed() && a.vip_control.gate.is_finishing())
     }
 
+    /// The status tells the administrator to restart a survivor whose write has failed.
+    async fn restart_failed_survivors(&self) {
+        for node in self.nodes() {
+            let agent = self.universe.running(node);
+            if agent.is_some_and(|a| a.consensus.has_storage_failed() && a.is_survivor()) {
+                self.suffer(node, machines::Trouble::AgentCrashed, 1000)
+                    .await;
+                world_ms(self.setup.aftermath()).await;
+            }
+        }
+    }
+
     fn nodes(&self) -> std::ops::RangeInclusive<usize> {
         1..=self.universe.size()
     }
@@ -162,6 +173,7 @@ pub async fn run(universe: &Arc<Universe>, setup: Arc<Setup>) {
     }
     // An outage that begins with the last repair must have time to exceed its bound.
     world_ms(site.setup.aftermath()).await;
+    site.restart_failed_survivors().await;
     while site.with(|m| m.machines.iter().any(machines::Machine::is_cold)) {
         world_ms(1000).await;
     }

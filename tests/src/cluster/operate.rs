@@ -36,11 +36,16 @@ impl Cluster {
 
     /// The outage history as one node knows it.
     pub fn outages_at(&self, node: u8) -> OutagesReply {
+        // Only a request with an end, as for a report, gets the faults too.
+        let until_ms = u64::MAX;
         let request = async {
             let client = ControlClient::connect(self.control_address(node)).await;
             client
                 .expect("an agent")
-                .outages(OutagesRequest::default())
+                .outages(OutagesRequest {
+                    until_ms,
+                    ..OutagesRequest::default()
+                })
                 .await
         };
         let runtime = tokio::runtime::Builder::new_current_thread()

@@ -27,7 +27,7 @@ fn notifies(at: std::net::IpAddr) -> String {
     )
 }
 
-fn piped(cluster: &Cluster, node: u8, words: &[&str], input: &str) -> Finished {
+pub(super) fn piped(cluster: &Cluster, node: u8, words: &[&str], input: &str) -> Finished {
     let socket = cluster.machine(node).dir().join("data/control.sock");
     let mut command = cluster.machine(node).command(cli_program());
     command
@@ -275,11 +275,11 @@ fn nothing_waits(cluster: &Cluster) {
 }
 
 /// Collapses whitespace, because email is folded.
-fn plain(text: &str) -> String {
+pub(super) fn plain(text: &str) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-fn mails(receivers: &Receivers) -> String {
+pub(super) fn mails(receivers: &Receivers) -> String {
     let reported = receivers.received();
     let mails = reported.iter().filter(|t| t["way"] == "mail");
     let texts = mails.map(|t| {

@@ -48,7 +48,7 @@ const ALLOWED: &str = "
     agent/vip-selftest: ha-health-check ha-core ha-vip-native ha-os ha-vip-packet ha-vip ha-setup socket2 tokio
     cli/import: ha-config ha-core
     cli: ha-certificates ha-config ha-core ha-config-edit ha-import ha-os ha-config-profiles ha-proto ha-admin-client ha-trust ha-version hyper tokio tonic
-    simulations: ha-config ha-core ha-node ha-config-profiles ha-format openraft openraft-rt openraft-rt-tokio tokio";
+    simulations: ha-api ha-config ha-core ha-node ha-config-profiles ha-format openraft openraft-rt openraft-rt-tokio tokio";
 
 /// Libraries that perform I/O.
 const WATCHED: &str = "hyper ldap3 libc netlink-sys openraft openraft-rt openraft-rt-tokio rustls sled socket2 tokio tonic ureq";

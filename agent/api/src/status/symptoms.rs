@@ -1,12 +1,11 @@
 //! Dates the symptoms, and derives from them the lists that the status reply has.
 
-use crate::conditions::ConditionWatch;
 use ha_core::base::time::Timestamp;
-use ha_core::control::conditions::Condition;
 use ha_core::control::conditions::ConditionKind::{
     self, Advisory, BackendDown, NodeIneligible, PortDown, QuorumLost, ServerDown, ServerHung,
     VipDown,
 };
+use ha_core::control::conditions::{Condition, Tracker};
 use ha_core::control::problem::{Problem, ProblemId, ProblemKind, Symptom};
 use ha_core::model::Severity;
 use ha_core::state::Facts;
@@ -40,19 +39,20 @@ impl Symptoms {
     pub(super) fn new(
         conditions: Vec<Condition>,
         advisories: Vec<Symptom>,
-        watch: &ConditionWatch,
+        tracker: &Tracker,
         facts: &Facts,
         wall: Timestamp,
         is_current: bool,
     ) -> Symptoms {
-        let starts = watch.starts(&conditions, facts);
+        let known = tracker.faults(facts);
         let mut all = Vec::new();
         let mut observed = BTreeMap::new();
-        for (condition, start) in conditions.into_iter().zip(starts) {
+        for condition in conditions {
             let id = ProblemId::new(condition.kind, &condition.subject);
             let is_known = is_current || KNOWN_WITHOUT_QUORUM.contains(&condition.kind);
             if is_known && condition.kind != Advisory {
-                let seen = watch.since(&condition);
+                let seen = tracker.since(&condition);
+                let start = tracker.start_of(&condition, facts, &known);
                 all.push(Symptom::of(condition, start));
                 observed.insert(id, seen.unwrap_or(wall));
             } else if condition.severity >= Severity::Warning {

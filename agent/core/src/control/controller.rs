@@ -181,7 +181,7 @@ impl Controller {
             // These are at most evidence.
             Event::Tick | Event::ServerHeard { .. } | Event::DeadServers(_) => {}
             Event::ClientConnect(_) | Event::Exchange(_) | Event::VipCheckFailing(_) => {}
-            Event::SharedEvidence(_) => {}
+            Event::SharedEvidence(_) | Event::Surveyed { .. } => {}
             Event::Raft(status) => self.on_raft(now, status, &mut actions),
             Event::Applied(facts) => self.on_applied(now, facts, &mut actions),
             Event::LeaseAnswered {
@@ -274,14 +274,18 @@ impl Controller {
             } => {
                 let cx = &context_of!(self);
                 let health = &mut self.health;
+                let began = now.saturating_sub(result.took);
+                let is_excused =
+                    !result.passed() && self.evidence.was_cut_off_from(cx, server, began);
                 match purpose {
+                    CheckPurpose::Scheduled if is_excused => health.postpone_check(now, server),
                     CheckPurpose::Scheduled => {
                         health.on_checked(cx, now, server, result, &mut actions)
                     }
                     CheckPurpose::AgentCheck => {
                         health.on_agent_check(cx, now, server, &result, &mut actions)
                     }
-                    CheckPurpose::Suspicion if result.is_verdict() => {
+                    CheckPurpose::Suspicion if result.is_verdict() && !is_excused => {
                         health.on_suspect_probed(cx, now, server, result, &mut actions)
                     }
                     CheckPurpose::Suspicion | CheckPurpose::Port(_) | CheckPurpose::Repeat => {}
@@ -291,8 +295,10 @@ impl Controller {
                 self.leadership.direct.on_probed(now, server, result)
             }
             Event::ConnectFailed(server) => {
-                self.health
-                    .on_connect_failed(&self.inputs, now, server, &mut actions)
+                let cx = &context_of!(self);
+                if !self.evidence.was_cut_off_from(cx, server, now) {
+                    self.health.on_connect_failed(cx, now, server, &mut actions);
+                }
             }
             Event::ConnectWorked(server) => self.health.on_connect_worked(server),
             Event::Own(report) => {

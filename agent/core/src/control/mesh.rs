@@ -10,7 +10,6 @@ use crate::base::text::truncate_chars;
 use crate::model::{ConsistencyCheck, Member, Mesh, Severity};
 use crate::state::Facts;
 use crate::state::events::condition::{ConditionKind, ConditionNote};
-use crate::state::events::rating::open_conditions;
 use crate::state::events::typed::TypedEvent;
 use crate::state::labels::with_label;
 use crate::state::trust::Digest;
@@ -189,8 +188,8 @@ pub fn consistency_problems<'a>(
 /// The events for the items that have failed, recovered or ceased to be checked. A changed reason
 /// produces no event, because some reasons differ every time.
 pub fn new_events(facts: &Facts, kind: ConditionKind, found: &CheckProblems) -> Vec<TypedEvent> {
-    let mut open = open_conditions(facts);
-    open.retain(|(open, _), _| *open == kind);
+    let keys = facts.open_conditions().keys().filter(|key| key.0 == kind);
+    let mut open = BTreeSet::from_iter(keys.map(|(_, name)| name));
     let event = |subject: &str, has_ended, text: &str| {
         let note = ConditionNote {
             kind,
@@ -203,7 +202,7 @@ pub fn new_events(facts: &Facts, kind: ConditionKind, found: &CheckProblems) -> 
     };
     let mut new = Vec::new();
     for (name, fault) in found {
-        if open.remove(&(kind, name.clone())).is_some() != fault.is_some() {
+        if open.remove(name) != fault.is_some() {
             new.push(event(
                 name,
                 fault.is_none(),
@@ -214,8 +213,8 @@ pub fn new_events(facts: &Facts, kind: ConditionKind, found: &CheckProblems) -> 
     // The other open items have no result at present.
     if !open.is_empty() {
         let checked = subjects(facts);
-        let gone = open.keys().filter(|(_, name)| !checked.contains(name));
-        new.extend(gone.map(|(_, name)| event(name, true, "no longer checked")));
+        let gone = open.into_iter().filter(|name| !checked.contains(*name));
+        new.extend(gone.map(|name| event(name, true, "no longer checked")));
     }
     new.truncate(EVENTS_MAX);
     new

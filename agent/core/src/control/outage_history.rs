@@ -7,7 +7,6 @@
 
 mod claims;
 mod clock;
-mod isolation;
 mod periods;
 mod planned;
 mod sample;
@@ -19,13 +18,11 @@ pub use sample::{Sample, Tenure};
 use crate::base::time::{Instant, Timestamp};
 use crate::control::failover_report::recorder::{Observation, ObservationKind};
 use crate::control::failover_report::{ClaimVerdict, ClockReading};
-use crate::control::revert_guard::SegmentProbe;
 use crate::routing::view::Routes;
 use crate::state::outage_history::{
     Evidence, Finding, Report, Service, ServiceState, Span, Timeline,
 };
 use claims::Claims;
-use isolation::Isolation;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
@@ -73,7 +70,6 @@ pub struct Observer {
     /// The tenure ended because the network fell silent.
     has_lost_network: bool,
     leader_heard_at: Instant,
-    isolation: Isolation,
     claims: Claims,
     /// For each service that hung at the last sample, its last failed request.
     hung_until: BTreeMap<Service, Instant>,
@@ -120,21 +116,11 @@ impl Observer {
         }
     }
 
-    /// Whether the caller should survey the VIPs' segment, and pass on the result.
-    pub const fn needs_survey(&self) -> bool {
-        self.isolation.needs_survey()
-    }
-
-    pub fn on_survey(&mut self, result: SegmentProbe) {
-        self.isolation.on_survey(result);
-    }
-
     pub fn step(&mut self, sample: &Sample) {
         let now = sample.now;
         if Some(now.boot) < self.sampled_at {
             return;
         }
-        self.isolation.on_sample(sample.alone_since);
         let previous = self.sampled_at.replace(now.boot).unwrap_or(now.boot);
         // An unbroken lease proves that only the sampling was late.
         let kept_lease =
@@ -363,11 +349,11 @@ impl Observer {
         let hung_until = std::mem::take(&mut self.hung_until);
         let routes = Routes::from_facts(&sample.facts, &sample.overlay);
         for mut seen in sample.services(&routes, self.is_application_failing) {
-            if let Some(since) = self.isolation.cut_off_since()
+            if let Some(since) = sample.cut_off_since
                 && !seen.state.is_planned()
             {
                 seen.state = ServiceState::VipUnreachable;
-                seen.fails_since = sample.reached_peer_at.max(Some(since));
+                seen.fails_since = Some(since);
             }
             let service = &seen.service;
             let sampled = (Evidence::Owner, seen.state);

@@ -170,12 +170,11 @@ impl<R: Runtime> Consensus<R> {
         let stamped: StampedCommand = ha_format::decode(CURRENT, body)?;
         match stamped.command {
             Command::MergeBindings(batch) if batch.len() <= BATCH_MAX => {
-                let (max, now) = (
-                    self.facts().config.bindings_max,
-                    self.env.clock.expiry_time(),
-                );
-                self.backlog
-                    .update(|data| data.bindings.merge(&batch, max, now));
+                let (facts, now) = (self.facts(), self.env.clock.expiry_time());
+                self.backlog.update(|data| {
+                    data.bindings.merge(&batch, facts.config.bindings_max, now);
+                    data.bindings.forget_cleared(&facts);
+                });
             }
             Command::Note { kind, text }
                 if [EVENT_KIND, SPLIT_BRAIN, carry_over::EVENT_KIND].contains(&kind.as_str()) =>
@@ -279,6 +278,9 @@ impl<R: Runtime> Consensus<R> {
     /// Sends all that is unsent, and then waits for more or for the leader's commit.
     async fn deliver(&self, leader: NodeId) {
         let (clock, mut delay) = (&self.env.clock, RETRY_DELAYS.0);
+        let facts = self.facts();
+        self.backlog
+            .update(|data| data.bindings.forget_cleared(&facts));
         while let Some(command) = self.backlog.next_command() {
             if self.submit(leader, &command).await.is_none() {
                 clock.sleep(delay).await;

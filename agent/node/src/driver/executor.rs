@@ -89,6 +89,16 @@ impl<R: Runtime> ActionExecutor<'_, R> {
                 };
                 self.env.tasks.spawn("segment", Box::pin(task));
             }
+            Action::Survey => {
+                let began = self.env.clock.now();
+                let survey = self.env.addresses.survey(Vec::new());
+                let handle = self.handle.clone();
+                let task = async move {
+                    let result = survey.await;
+                    handle.send(Event::Surveyed { began, result });
+                };
+                self.env.tasks.spawn("survey", Box::pin(task));
+            }
             Action::Fence(reason) => self.consensus.history().fence(reason),
             Action::Campaign => {
                 let consensus = self.consensus.clone();

@@ -223,7 +223,8 @@ pub(super) fn check_splits(site: &Site) {
             if is_carried {
                 // A silent former owner sends no list.
                 let returned_at = m.machines[open.owner].recovered_at.unwrap_or(0);
-                ordered_at = ordered_at.max(returned_at) + ORDERED_WITHIN;
+                // An owner can fail before its order has left, and the next one repeats it.
+                ordered_at = ordered_at.max(returned_at).max(m.waits.moved_at()) + ORDERED_WITHIN;
             }
             // A session notices its reset at its next tick.
             let is_split = last.node != open.node && now() > ordered_at + 2 * TICK;

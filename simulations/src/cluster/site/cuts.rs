@@ -6,7 +6,7 @@ use super::devices::Activity;
 use super::host::Handover;
 use super::machines::{Machine, Trouble};
 use super::proxy::{self, Reset, Route};
-use super::{Site, TICK, excuses, now};
+use super::{Site, TICK, now};
 use crate::cluster::scheduler::{clock_of, world_ms};
 use ha_core::base::time::Instant;
 use ha_core::base::units::millis;
@@ -147,14 +147,10 @@ fn check_purged_session(site: &Site, route: Route) {
     if !is_brief && !site.is_usable_since(route.node, now()) {
         return;
     }
-    let was_cut_off = deciders(site, route.owner).any(|node| site.was_cut_off_owner(node));
-    site.violate_unless(
-        was_cut_off.then_some(excuses::OWNER_CUT_OFF),
-        format!(
-            "affinity: device {} lost a session, although node-{} had at most a brief fault",
-            route.device, route.node
-        ),
-    );
+    site.violate(format!(
+        "affinity: device {} lost a session, although node-{} had at most a brief fault",
+        route.device, route.node
+    ));
 }
 
 fn check_lost_lease(site: &Site, activity: Activity, owner: usize, handover: Option<Handover>) {

@@ -91,12 +91,7 @@ pub(super) async fn record(site: &Site, node: usize, running: &Running) {
                 *ran_until = now();
             }
         });
-        let survey = async {
-            if observer.needs_survey() {
-                observer.on_survey(running.env.addresses.survey(Vec::new()).await);
-            }
-        };
-        tokio::join!(scheduler::sleep(SAMPLE_EVERY), survey);
+        scheduler::sleep(SAMPLE_EVERY).await;
     }
 }
 
@@ -173,7 +168,8 @@ fn is_first_connect_pending(site: &Site, at: u64, failed_at: u64) -> bool {
 fn is_connect_after_return_pending(site: &Site, at: u64, failed_at: u64) -> bool {
     let connect_timeout = millis(site.setup.config.backends[0].connect_timeout);
     let claimed_at = site.with(|m| m.waits.claimed_at(at));
-    let has_returned = failed_at < claimed_at && at < claimed_at + connect_timeout;
+    // The first device connects a moment after the claim.
+    let has_returned = failed_at < claimed_at + PRECISION && at < claimed_at + connect_timeout;
     let has_missed_stop = |machine: &Machine| {
         let mut stops = machine
             .troubles_since(at)

@@ -3,7 +3,6 @@
 
 use super::machines::Trouble;
 use super::mailer::{Mailer, can_send};
-use super::problems::machine_of;
 use super::{Site, TICK, now};
 use crate::cluster::scheduler::world_ms;
 use crate::cluster::trace;
@@ -11,6 +10,7 @@ use ha_core::control::conditions::{Condition, ConditionKind};
 use ha_core::control::notify::{DeliveryAttempt, News, Restriction};
 use ha_core::control::problem::{Problem, ProblemId};
 use ha_core::model::Severity;
+use ha_core::state::{Facts, placement};
 use std::collections::BTreeSet;
 
 /// A fault or a status that has lasted this long must be in the mail.
@@ -92,6 +92,17 @@ pub(super) fn receive(site: &Site, sender: usize, attempt: &DeliveryAttempt, pro
     });
 }
 
+/// The name of the node that a condition's subject is, or is on.
+fn machine_of<'a>(facts: &'a Facts, subject: &str) -> Option<&'a str> {
+    let name = subject.split(':').next()?;
+    let host = || {
+        placement::all(facts)
+            .find(|place| place.name() == name)?
+            .node
+    };
+    Some(&facts.member_named(name).or_else(host)?.name)
+}
+
 /// Demands a message about each server that has failed for a minute. Runs at every tick.
 pub(super) fn check_faults(site: &Site) {
     let senders = BTreeSet::from_iter(site.nodes().filter(|node| can_send(site, *node)));
@@ -139,6 +150,7 @@ pub(super) fn on_status(mailer: &Mailer<'_>, status: Option<&[Condition]>) {
         site,
         node,
         running,
+        ..
     } = *mailer;
     let Some(status) = status.filter(|_| site.setup.has_mail() && can_send(site, node)) else {
         return site.with(|m| m.mailbox.statuses[node].1 = 0);

@@ -1,21 +1,24 @@
 //! Runs the product's notifier on each node, for an email channel with the default settings.
 
 use super::machines::Trouble;
-use super::{Site, mailbox, monitor, problems, tamper};
+use super::{Site, mailbox, monitor, tamper};
 use crate::cluster::machine::Running;
 use crate::cluster::world::{node_now, wall_of};
 use crate::cluster::{agent, scheduler};
+use ha_api::status::simulated::Snapshot;
 use ha_core::base::id::NodeId;
+use ha_core::base::sync::lock;
 use ha_core::control::conditions::{Change, Tracker};
-use ha_core::control::controller::RaftRole;
+use ha_core::control::controller::{Controller, RaftRole};
 use ha_core::control::notify::{
     DeliveryAttempt, Failure, FailureKind, Notifier, NotifyAction, NotifyContext, Receipt,
 };
+use ha_core::control::problem::Problem;
 use ha_core::state::command::Command;
 use ha_core::state::faults::Faults;
 use ha_core::state::notify::{AuditHead, LaneKey, NotifyStep};
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 pub(super) const CHANNEL: &str = r#"
@@ -45,6 +48,7 @@ pub(super) struct Mailer<'a> {
     pub site: &'a Site,
     pub node: usize,
     pub running: &'a Running,
+    pub tracker: &'a Mutex<Tracker>,
 }
 
 impl Mailer<'_> {
@@ -116,15 +120,23 @@ impl Mailer<'_> {
         )
     }
 
+    /// `None` on a follower that serves no clients.
+    async fn problems(&self) -> Option<Vec<Problem>> {
+        let site = self.site;
+        let (now, wall) = (node_now(), wall_of(self.node));
+        let answers = |other| site.universe.is_started(other) && site.reaches(self.node, other);
+        let missing = site.nodes().filter(|n| *n != self.node && !answers(*n));
+        let missing = BTreeSet::from_iter(missing.map(|node| site.universe.id_of(node)));
+        let read = move |c: &Controller| {
+            let (conditions, _) = monitor::observe_service(c, (now, wall))?;
+            Some((conditions, Snapshot::of(c, now, missing)))
+        };
+        let (conditions, snapshot) = self.running.driver.ask(read).await??;
+        Some(snapshot.problems(conditions, &lock(self.tracker), wall))
+    }
+
     async fn send(&self, mut attempt: DeliveryAttempt) {
-        let time = (node_now(), wall_of(self.node));
-        let found = self
-            .running
-            .driver
-            .ask(move |c| monitor::conditions(c, time))
-            .await;
-        let facts = self.running.consensus.facts();
-        let problems = found.flatten().map(|found| problems::group(&facts, found));
+        let problems = self.problems().await;
         self.with_notifier(|notifier, m| notifier.brief(&mut attempt, problems.as_deref(), m));
         tamper::mail(self.site.universe.planted, &mut attempt);
         let outcome = if attempt.is_silent() {

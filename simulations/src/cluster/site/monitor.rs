@@ -7,27 +7,23 @@ use crate::cluster::machine::Running;
 use crate::cluster::scheduler::{self, world_ms};
 use crate::cluster::trace;
 use crate::cluster::world::{node_now, wall_of};
+use ha_core::base::sync::lock;
 use ha_core::base::time::{Instant, Timestamp};
 use ha_core::control::conditions::{
-    Change, Condition, ConditionKind, Situation, Tracker, Viewpoint,
+    Change, Condition, ConditionKind, Sign, Situation, Tracker, Viewpoint,
 };
 use ha_core::control::controller::{Controller, RaftRole};
+use ha_core::control::failover_report::ClockReading;
 use ha_core::control::revert_guard::Confirmation;
 use ha_core::model::Severity;
 use ha_core::routing::view::Routes;
 use ha_core::state::command::Command;
 use ha_core::state::events::typed::TypedEvent;
+use std::sync::Mutex;
 use std::time::Duration;
 
 /// How long one round waits for its notes to be committed.
 const RECORD_WITHIN: Duration = Duration::from_secs(3);
-
-/// The open alerts that an agent keeps on its disk.
-#[derive(Clone, Default)]
-pub(super) struct Markers {
-    quorum_lost_at: Option<Timestamp>,
-    outages: String,
-}
 
 /// Observes each process of a node in turn.
 pub(super) async fn watch(site: Site, node: usize) {
@@ -36,10 +32,14 @@ pub(super) async fn watch(site: Site, node: usize) {
             super::rebalancing::spawn_rebalancer(site.clone(), node, running.clone());
             let site = site.clone();
             let process = async move {
+                let timeout = site.universe.failover_timeout;
+                let mut tracker = Tracker::new(&format!("node-{node}"), timeout, node_now());
+                site.with(|m| tracker.resume_raised(&m.markers[node]));
                 let mailer = Mailer {
                     site: &site,
                     node,
                     running: &running,
+                    tracker: &Mutex::new(tracker),
                 };
                 let watch = async {
                     tokio::join!(observe(&mailer), history::record(&site, node, &running))
@@ -61,17 +61,8 @@ async fn observe(mailer: &Mailer<'_>) {
         site,
         node,
         running,
+        tracker,
     } = *mailer;
-    let mut tracker = Tracker::new(
-        &format!("node-{node}"),
-        site.universe.failover_timeout,
-        node_now(),
-    );
-    let markers = site.with(|m| m.markers[node].clone());
-    tracker.resume_raised(&markers.outages);
-    if let Some(since) = markers.quorum_lost_at {
-        tracker.resume_quorum_loss(since);
-    }
     let mut traced = String::new();
     loop {
         // The agent's connection history reads this clock as often.
@@ -82,12 +73,13 @@ async fn observe(mailer: &Mailer<'_>) {
             (
                 Viewpoint::of(c, time.0),
                 follows(c, time.0),
-                conditions(c, time),
+                observe_service(c, time),
             )
         };
-        let Some((mut viewpoint, is_follower, mut found)) = running.driver.ask(read).await else {
+        let Some((mut viewpoint, is_follower, seen)) = running.driver.ask(read).await else {
             return;
         };
+        let (mut found, signs) = seen.unzip();
         let consensus = &running.consensus;
         if consensus.has_storage_failed() && consensus.carry_over().former_owner.is_finishing() {
             viewpoint = Viewpoint::Stale;
@@ -108,17 +100,16 @@ async fn observe(mailer: &Mailer<'_>) {
         }
         tamper::conditions_for_alerts(site.universe.planted, &mut found);
         let facts = tamper::facts_for_alerts(site.universe.planted, consensus.facts());
-        let changes = tracker.step(time, &facts, viewpoint, found.clone());
-        if tracker.needs_survey(time.0, &facts) {
-            tracker.on_survey(time.0, running.env.addresses.survey(Vec::new()).await);
+        let (boot, wall) = time;
+        let signs = signs.unwrap_or_default();
+        lock(tracker).on_signs(ClockReading { boot, wall }, &facts, signs);
+        let changes = lock(tracker).step(time, &facts, viewpoint, found.clone());
+        if lock(tracker).needs_survey(time.0, &facts) {
+            let result = running.env.addresses.survey(Vec::new()).await;
+            lock(tracker).on_survey(time.0, result);
         }
-        site.with(|m| {
-            m.markers[node] = Markers {
-                quorum_lost_at: tracker.quorum_lost_at(),
-                outages: tracker.raised(),
-            }
-        });
-        mailer.follow(&tracker, &changes);
+        site.with(|m| m.markers[node] = lock(tracker).raised());
+        mailer.follow(&lock(tracker), &changes);
         for change in &changes {
             show_to_judge(site, node, change, &found);
         }
@@ -174,10 +165,10 @@ fn follows(c: &Controller, now: Instant) -> bool {
 }
 
 /// `None` on a follower that serves no clients.
-pub(super) fn conditions(
+pub(super) fn observe_service(
     c: &Controller,
     (now, wall): (Instant, Timestamp),
-) -> Option<Vec<Condition>> {
+) -> Option<(Vec<Condition>, Vec<Sign>)> {
     let has_quorum = !c.has_lost_quorum(now);
     if follows(c, now) && c.serving_without_quorum().is_none() {
         return None;
@@ -205,11 +196,12 @@ pub(super) fn conditions(
             .collect(),
         tolerance: tolerance.as_ref(),
     };
-    Some(if follows(c, now) {
+    let found = if follows(c, now) {
         situation.of_survivor()
     } else if has_quorum {
         situation.conditions()
     } else {
         situation.without_quorum(&facts.node_name(c.me()), "no quorum")
-    })
+    };
+    Some((found, situation.onsets()))
 }

@@ -392,8 +392,8 @@ impl Accepted {
         let interruption = async {
             while dispatch.still_connects(&self.view()) {
                 world_ms(TICK).await;
-                if self.entry.host.gate.is_finishing() {
-                    // The judge forgets each target while the VIP has no owner.
+                // The judge forgets each target while the VIP has no owner.
+                if owner(&self.site).is_some() || self.entry.host.gate.is_finishing() {
                     waits::on_target(&self.site, self.activity, target);
                 }
                 if self.is_reported_closed(node, ask) {

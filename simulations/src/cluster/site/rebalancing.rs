@@ -3,7 +3,6 @@
 //! The checks use only what the devices see. Every profile gives its servers equal weights.
 
 use super::devices::{Activity, Habit};
-use super::machines::Trouble;
 use super::{Site, TICK, now, proxy};
 use crate::cluster::machine::Running;
 use crate::cluster::planted::Planted;
@@ -33,17 +32,6 @@ fn never_pauses(device: usize) -> bool {
 }
 
 pub(super) async fn run(site: &Site) -> Option<()> {
-    // The status tells the administrator to restart a survivor whose write has failed.
-    for node in site.nodes() {
-        let needs_restart = site
-            .universe
-            .running(node)
-            .is_some_and(|r| r.consensus.has_storage_failed() && r.is_survivor());
-        if needs_restart {
-            site.suffer(node, Trouble::AgentCrashed, 1000).await;
-            world_ms(site.setup.aftermath()).await;
-        }
-    }
     site.with(|m| std::mem::take(&mut m.routine))
         .iter()
         .for_each(|task| task.abort());

@@ -104,7 +104,9 @@ impl Session {
             m.troubles_since(route.opened_at + 1)
                 .any(|e| closes.contains(&e.trouble))
         });
-        if is_forgotten && self.is_connected() {
+        // A reset from the owner's own application needs no network.
+        let is_local = route.node == route.owner && !scheduler::is_paused(route.owner);
+        if is_forgotten && (is_local || self.is_connected()) {
             self.end(CloseReason::ServerAbort);
             return Some(Reset::ByServer);
         }

@@ -5,7 +5,6 @@ use super::machines::Trouble;
 use super::{Site, TICK, now, proxy};
 use ha_core::control::conditions::{Condition, ConditionKind};
 use ha_core::model::Severity;
-use ha_core::state::events::rating::open_conditions;
 use std::collections::BTreeSet;
 
 /// The status must show a fault that has kept a device waiting for this long.
@@ -124,9 +123,12 @@ fn has_alert(site: &Site) -> bool {
     let connected = site
         .nodes()
         .filter(|node| site.machine(*node, |m| m.is_connected()));
-    let agents = connected.filter_map(|node| site.universe.running(node));
-    let mut open = agents.flat_map(|agent| open_conditions(&agent.consensus.facts()).into_values());
-    open.any(|severity| severity == Severity::Critical)
+    let mut agents = connected.filter_map(|node| site.universe.running(node));
+    agents.any(|agent| {
+        let facts = agent.consensus.facts();
+        let mut open = facts.open_conditions().values();
+        open.any(|open| open.severity == Severity::Critical)
+    })
 }
 
 /// A critical alert that no verdict of the checks supports needs a present failure.

@@ -16,7 +16,7 @@ use crate::model::check::{CheckKind, HealthReason};
 use crate::model::{Backend, Check, ClusterConfig, GroupMember, VirtualIp};
 use crate::state::ClusterState;
 use crate::state::command::{AdminTarget, Command};
-use crate::state::events::rating::{open_conditions, rated};
+use crate::state::events::rating::rated;
 use crate::state::events::typed::TypedEvent;
 use crate::testing::*;
 use Severity::{Critical, Notice, Warning};
@@ -302,12 +302,12 @@ fn an_isolated_node_alerts_and_sends_the_end_after_a_restart() {
     );
     let events = site.state.facts.events.last_seq();
     assert_eq!(site.run(60), ["5 quorum-lost crit"]);
-    let since = site.tracker.quorum_lost_at().unwrap();
+    let open = site.tracker.raised();
     site.restart_tracker();
-    site.tracker.resume_quorum_loss(since);
+    site.tracker.resume_raised(&open);
     site.has_quorum = true;
     assert_eq!(site.run(60), ["3 quorum-restored crit"]);
-    assert_eq!(site.tracker.quorum_lost_at(), None);
+    assert_eq!(site.tracker.raised(), "");
     assert_eq!(site.state.facts.events.last_seq(), events);
 }
 
@@ -345,7 +345,7 @@ fn a_server_that_gets_clients_in_its_warm_up_after_maintenance_is_announced() {
     assert_eq!(site.run_with(30, as_last_resort), ["8 server-down warning"]);
     site.health(2, true, "L4OK");
     assert_eq!(site.run(30), [""; 0]);
-    assert!(open_conditions(&site.state.facts).is_empty());
+    assert!(site.state.facts.open_conditions().is_empty());
 }
 
 #[test]

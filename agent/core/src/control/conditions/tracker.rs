@@ -114,7 +114,7 @@ struct Seen {
 }
 
 impl Seen {
-    /// Whether the condition has stayed below an earlier severity for long enough to begin anew.
+    /// Whether the condition has stayed below an earlier severity for long enough to begin again.
     fn has_eased(&self, earlier: Severity, now: Instant, facts: &Facts) -> bool {
         let Condition { kind, subject, .. } = &self.condition;
         self.condition.severity < earlier
@@ -144,10 +144,8 @@ pub struct Tracker {
     taken_over: BTreeSet<Key>,
     /// The number of that event.
     last_event: u64,
-    /// When the loss of quorum that this node announced began.
-    quorum_lost_at: Option<Timestamp>,
-    /// The severity at which this run of the agent has announced that loss. A duplicate is better
-    /// than silence.
+    /// The severity at which this run of the agent has announced its loss of quorum. A duplicate is
+    /// better than silence.
     announced: Option<Severity>,
     witness: Witness,
 }
@@ -169,16 +167,10 @@ impl Tracker {
             raised: BTreeMap::new(),
             log_lost_at: None,
             taken_over: BTreeSet::new(),
-            quorum_lost_at: None,
             announced: None,
             last_event: 0,
             witness: Witness::default(),
         }
-    }
-
-    /// Restores [`Tracker::quorum_lost_at`] after a restart.
-    pub const fn resume_quorum_loss(&mut self, since: Timestamp) {
-        self.quorum_lost_at = Some(since);
     }
 
     /// When this node first observed a condition that is still current.
@@ -210,11 +202,6 @@ impl Tracker {
                 && seen.condition.severity == Severity::Critical;
             (is_outage || key.0 == ConditionKind::NodeDown) && facts.announced(key).is_none()
         })
-    }
-
-    /// The start of the loss of quorum that this node has announced and not yet ended.
-    pub const fn quorum_lost_at(&self) -> Option<Timestamp> {
-        self.quorum_lost_at
     }
 
     /// Takes the current conditions, about once a second.
@@ -252,7 +239,7 @@ impl Tracker {
         let has_no_log = viewpoint == Viewpoint::LeaderWithoutLog;
         self.log_lost_at = has_no_log.then(|| self.log_lost_at.unwrap_or(now));
         self.witness(ClockReading { boot: now, wall }, facts);
-        let mut changes = Vec::from_iter(self.quorum_change(now, facts));
+        let mut changes = Vec::from_iter(self.raise_quorum_alert(now, facts));
         changes.extend(self.raise_alerts(now, facts));
         changes.extend(self.resolve_alerts(now, facts));
         // A leader without a log keeps trying, because a disk that is nearly full still takes notes.
@@ -312,40 +299,13 @@ impl Tracker {
         FAILOVER.max(self.failover_timeout * 3)
     }
 
+    fn own_loss_of_quorum(&self) -> Key {
+        (ConditionKind::QuorumLost, self.me.clone())
+    }
+
     /// How long a new leader, or a new agent, needs to notice what is wrong.
     fn settles_in(&self) -> Duration {
         CLEAR_AFTER + self.failover_timeout * 2
-    }
-
-    fn quorum_change(&mut self, now: Instant, facts: &Facts) -> Option<Change> {
-        let key = (ConditionKind::QuorumLost, self.me.clone());
-        // The severity changes when a survivor begins or ceases to serve the clients.
-        let is_news = |seen: &Seen| {
-            self.announced.is_none_or(|announced| {
-                announced != seen.condition.severity
-                    && now.saturating_since(seen.steady_since) >= CONFIRMED
-            })
-        };
-        match (self.seen.get(&key), self.quorum_lost_at) {
-            (Some(seen), None) if self.awaits_switch_port(seen, now, facts) => None,
-            (Some(seen), earlier) if is_news(seen) && self.has_lasted(seen, now) => {
-                let start = self.start_of(&seen.condition, facts, &self.faults(facts));
-                self.quorum_lost_at = earlier.or(start);
-                self.announced = Some(seen.condition.severity);
-                // Every update and the end must reach the channels that got the first alert.
-                let alert = Condition {
-                    severity: Severity::Critical,
-                    ..seen.condition.clone()
-                };
-                Some(Change::Raise(beginning(&alert)))
-            }
-            (None, Some(at)) if now.saturating_since(self.started) >= self.settles_in() => {
-                (self.quorum_lost_at, self.announced) = (None, None);
-                let text = format!("{}, which it lost at {at}", end_text(facts, &key));
-                Some(Change::Resolve(end(&key, Severity::Critical, &text)))
-            }
-            _ => None,
-        }
     }
 
     fn beginnings(&self, now: Instant, facts: &Facts) -> impl Iterator<Item = TypedEvent> {

@@ -71,6 +71,8 @@ pub enum Action {
         round: Round,
         query: SegmentQuery,
     },
+    /// Ask whether any host answers on that segment. [`super::Event::Surveyed`] follows.
+    Survey,
     /// Stop this node for good.
     Fence(StaleReason),
     Probe {

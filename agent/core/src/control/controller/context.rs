@@ -113,6 +113,20 @@ impl<'a> Context<'a> {
         self.ownership.holding().is_some() || self.survival.is_serving()
     }
 
+    /// Since when this node has owned the VIP without a grant from another member. `None` if it has
+    /// no peers, or can reach one.
+    pub fn owns_alone_since(&self) -> Option<Instant> {
+        let held = self.ownership.holding()?;
+        let mut peers = self.other_members();
+        if !peers.all(|node| self.unreachable.contains(&node)) {
+            return None;
+        }
+        let grants = self
+            .other_members()
+            .map(|node| self.term.grants.heard(node));
+        grants.max()?.max(Some(held.since))
+    }
+
     /// Nodes that have not acknowledged a `Lease` for one failover timeout. Learners are included
     /// because they run servers. The previous leader counts as unreachable until it answers. A
     /// survivor gets no reports, so it treats all other nodes as unreachable.

@@ -10,6 +10,7 @@ use crate::control::emptying::Emptied;
 use crate::control::hooks::NodeDetails;
 use crate::control::lease::{Lease, LeaseRefusal, VoterSets};
 use crate::control::owner_probe::Polling;
+use crate::control::revert_guard::SegmentProbe;
 use crate::control::survivor::{BeaconKind, PathFaults, SegmentFault, SegmentRole};
 use crate::control::survivor::{Round, SegmentAnswer, VipBeacon};
 use crate::control::vip_check::ApplicationPhase;
@@ -305,6 +306,11 @@ pub enum Event {
         round: Round,
         answer: SegmentAnswer,
     },
+    /// A survey of that segment has finished.
+    Surveyed {
+        began: Instant,
+        result: SegmentProbe,
+    },
     /// A probe has finished.
     Checked {
         server: ServerId,
@@ -369,6 +375,7 @@ impl Event {
             Event::Released { .. } => "released",
             Event::Beacon { .. } => "beacon",
             Event::SegmentAnswered { .. } => "segment answered",
+            Event::Surveyed { .. } => "surveyed",
             Event::Checked { .. } => "checked",
             Event::DirectProbed { .. } => "direct probe",
             Event::ConnectFailed(_) => "connect failed",

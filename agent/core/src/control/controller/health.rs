@@ -86,10 +86,11 @@ impl ServerHealth {
     ) {
         let heard = self.server_reports.get(&node);
         // While a survivor may serve, the log's health is outdated. One more failure in it could
-        // report an outage that no client has.
-        let awaits_survivor = cx.survival.is_possible() && !cx.answers_for_vip();
+        // report an outage that no client has. A node that may not claim the VIP runs no checks
+        // that would ever withdraw the verdict.
+        let may_wait = cx.survival.is_possible() || !cx.ownership.is_claim_permitted();
         if !cx.runs_checks()
-            || awaits_survivor
+            || (may_wait && !cx.answers_for_vip())
             || heard.is_some_and(|reported| reported.is_of(report))
         {
             return;
@@ -146,6 +147,11 @@ impl ServerHealth {
     ) {
         let change = self.checks.on_checked(now, server, result, &inputs.facts);
         propose_health(change, actions);
+    }
+
+    /// Discards the running check, whose result says nothing about the server.
+    pub fn postpone_check(&mut self, now: Instant, server: ServerId) {
+        self.checks.postpone(now, server);
     }
 
     /// A failed probe of a server on an unreachable node may count as a failed check. A successful

@@ -216,21 +216,9 @@ impl Controller {
         context_of!(self).find_unreachable()
     }
 
-    /// Since when this node has owned the VIP without a grant from another member. `None` if it has
-    /// no peers, or can reach one.
-    pub fn owns_alone_since(&self) -> Option<Instant> {
-        let held = self.ownership.holding()?;
-        let peers = || self.inputs.other_members();
-        if !peers().all(|node| self.unreachable.contains(&node)) {
-            return None;
-        }
-        let last_grant = peers().map(|node| self.term.grants.heard(node)).max()?;
-        last_grant.max(Some(held.since))
-    }
-
-    /// When this node last reached a server on another member's machine.
-    pub fn reached_peer_at(&self) -> Instant {
-        self.evidence.reached_peer_at(&context_of!(self))
+    /// Since when this node has kept the VIP although it reaches no other machine.
+    pub fn cut_off_since(&self) -> Option<Instant> {
+        self.evidence.cut_off_since(&context_of!(self))
     }
 
     /// When this node last had evidence of a quorum: its own lease, or a `Lease` from the leader.

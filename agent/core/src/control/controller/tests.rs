@@ -5,6 +5,7 @@ mod carry_over;
 mod direct;
 mod failures;
 mod handover;
+mod isolation;
 mod pause;
 mod possible_owners;
 mod safeguards;

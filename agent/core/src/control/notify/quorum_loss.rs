@@ -14,7 +14,8 @@ use crate::state::notify::ConditionKey;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// The leader logs those events at most this long before or after it ends its alert.
+/// The leader logs those events at most this long after it ends its alert. The end may wait for its
+/// search for the other nodes, so they can be three times as much earlier.
 const LOGGED_WITHIN: Duration = Duration::from_secs(5);
 /// The server of a node that has returned needs two checks to recover, at the profiles' interval.
 const RECHECKED_WITHIN: Duration = Duration::from_secs(12);
@@ -67,8 +68,9 @@ impl QuorumLoss {
     /// Whether the readers know of the loss, and the event was logged as quorum returned.
     pub(super) fn covers(&self, event: &EventRecord, m: &NotifyContext<'_>) -> bool {
         let restored_at = self.restored_at.unwrap_or(m.wall);
-        let distance = Duration::from_millis(event.at.0.abs_diff(restored_at.0));
-        !self.delivered.is_empty() && event.seq > self.last_event && distance <= LOGGED_WITHIN
+        let is_near =
+            event.at <= restored_at + LOGGED_WITHIN && restored_at <= event.at + LOGGED_WITHIN * 3;
+        !self.delivered.is_empty() && event.seq > self.last_event && is_near
     }
 
     /// Whether this node has reported every part of an outage, or every server of a lesser problem.

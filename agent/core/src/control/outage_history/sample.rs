@@ -45,10 +45,7 @@ pub struct Sample {
     pub may_propose: bool,
     pub(super) has_several_voters: bool,
     pub(super) last_contact: Instant,
-    /// Since when this owner has heard no other agent.
-    pub(super) alone_since: Option<Instant>,
-    /// When such an owner last reached another machine, whose agent may have stopped earlier.
-    pub(super) reached_peer_at: Option<Instant>,
+    pub(super) cut_off_since: Option<Instant>,
     pub(super) handover_at: Option<Instant>,
     pub(super) failover_timeout: Duration,
     pub(super) overlay: Overlay,
@@ -76,10 +73,6 @@ impl Sample {
         let (own, tenure) = (c.report_of(c.me()), tenure(c, now.boot));
         let mut serving = c.serving(now.boot);
         serving.cannot_serve |= tenure == Some(Tenure::Vacant);
-        // With survivors, an owner already queries the segment, and releases the VIP in silence.
-        let alone_since = c
-            .owns_alone_since()
-            .filter(|_| !c.facts().survivors_possible());
         Sample {
             now,
             facts: c.facts().clone(),
@@ -91,8 +84,7 @@ impl Sample {
                 && own.is_some_and(|r| !r.cannot_write),
             has_several_voters: c.raft().voters.iter().any(|set| set.len() > 1),
             last_contact: c.last_quorum_contact(),
-            alone_since,
-            reached_peer_at: alone_since.map(|_| c.reached_peer_at()),
+            cut_off_since: c.cut_off_since(),
             handover_at: c.last_handover(now.boot).map(|(at, _)| at),
             failover_timeout: c.failover_timeout(),
             overlay: c.overlay(),

@@ -330,17 +330,3 @@ pub fn rated(facts: &Facts) -> impl Iterator<Item = Rated<'_>> {
     };
     facts.known_events().map(move |e| earlier.rate(facts, e))
 }
-
-/// The severities of [`Facts::open_conditions`].
-pub fn open_conditions(facts: &Facts) -> BTreeMap<(ConditionKind, String), Severity> {
-    let all = facts.open_conditions().iter();
-    all.map(|(key, open)| (key.clone(), open.severity))
-        .collect()
-}
-
-/// Those that a restart has kept from people, each with the name of that node.
-pub fn unreported_conditions(facts: &Facts) -> BTreeMap<(ConditionKind, String), String> {
-    let all = facts.open_conditions().iter();
-    all.filter_map(|(key, open)| Some((key.clone(), open.restart_of.clone()?)))
-        .collect()
-}

@@ -3,7 +3,9 @@
 use super::{PURGE_BUDGET, StickEntry, StickIndex, StickKey, StickTable};
 use crate::base::time::Timestamp;
 use crate::state::Facts;
-use std::collections::BTreeSet;
+use crate::state::events::EventKind;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -84,6 +86,27 @@ impl LocalBindings {
         self.forget(&Vec::from_iter(
             applied.map(|(key, entry)| (key.clone(), *entry)),
         ));
+    }
+
+    /// Forgets the entries that a user has cleared since their last use. A copy would bring them back.
+    pub fn forget_cleared(&mut self, facts: &Facts) {
+        let mut cleared_at = BTreeMap::new();
+        for event in facts.events.kept() {
+            if let EventKind::Unbound { client, .. } = &event.what
+                && let Ok(client) = client.parse::<IpAddr>()
+            {
+                cleared_at.insert(client, event.at);
+            }
+        }
+        if cleared_at.is_empty() {
+            return;
+        }
+        let entries = self.all.table.iter();
+        let cleared = entries.filter(|(key, entry)| {
+            cleared_at.get(&key.client.to_canonical()) > Some(&entry.used_at)
+        });
+        let cleared = Vec::from_iter(cleared.map(|(key, entry)| (key.clone(), *entry)));
+        self.forget(&cleared);
     }
 
     /// Voids the acknowledgements, because the leader may have failed before its commit.
@@ -199,6 +222,23 @@ mod tests {
         assert_eq!(servers(&local.table().unwrap(), 9), [0, 0, 1, 0]);
         local.forget_applied(state.stick.table(), &state.facts, Timestamp(20_000));
         assert_eq!(local.table(), None);
+    }
+
+    #[test]
+    fn a_copy_does_not_bring_back_a_cleared_sticky_session() {
+        let mut state = three_members();
+        let site = config(vec![backend("b", vec![server(1)])]);
+        apply_at(&mut state, Timestamp(1), configure(site));
+        let batch = [binding(1, 1, 2, 2), binding(2, 1, 2, 2)];
+        apply_at(&mut state, Timestamp(2), Command::Bind(batch.to_vec()));
+        let client = batch[0].0.client;
+        apply_at(&mut state, Timestamp(5), Command::Unbind { client });
+        let mut local = LocalBindings::default();
+        for (batch, expected) in [(&batch[..], 0), (&[binding(1, 1, 6, 6)], 1)] {
+            local.merge(batch, 10, Timestamp(6));
+            local.forget_cleared(&state.facts);
+            assert_eq!(servers(&local.table().unwrap(), 6), [expected, 1, 0, 0]);
+        }
     }
 
     #[test]

@@ -327,12 +327,9 @@ impl<R: Runtime> Task<'_, R> {
         let Ok(body) = ha_format::encode(CURRENT.min, list) else {
             return;
         };
-        let facts = self.consensus.facts();
         let sent = self.env.clock.now();
-        for &node in facts.members.keys() {
-            if node != self.consensus.me()
-                && facts.is_server(node)
-                && let Some(at) = self.consensus.address_of(node)
+        for node in self.consensus.other_servers() {
+            if let Some(at) = self.consensus.address_of(node)
                 && self.busy.insert(node)
             {
                 let call = self.env.peers.call(

@@ -10,14 +10,15 @@ use ha_core::base::time::{Instant, Timestamp};
 use ha_core::base::version::CURRENT;
 use ha_core::control::carry_over::{
     AwaitedLists, CARRIED_MAX, CarriedList, LIST_WAIT_AFTER_START, Ledger, ListReply,
-    PassedConnections, SessionOrder, check_cluster, list_interval,
+    PassedConnection, PassedConnections, SessionOrder, check_cluster, list_interval,
 };
 use ha_core::control::emptying::{OpenSession, Path, SessionState};
 use ha_core::control::tickle::ClientConnection;
-use ha_core::model::Protocol;
+use ha_core::model::{OnDown, Protocol};
 use ha_core::routing::sticky_use::StickyUse;
 use ha_core::routing::view::View;
 use ha_core::state::stick::{StickEntry, StickKey};
+use ha_core::state::{Facts, placement};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -212,7 +213,8 @@ impl NextOwner {
                 () = env.clock.sleep(pause), if is_busy => {}
             }
             let now = env.clock.now();
-            let timing = consensus.facts().timing_settings(initial_timeout);
+            let facts = consensus.facts();
+            let timing = facts.timing_settings(initial_timeout);
             let owns_vip = this.host.get().is_some_and(|host| host.owns_vip());
             lock(&this.ledger).expire(now, timing.failover_timeout, owns_vip);
             let shared = consensus.carry_over().clone();
@@ -224,7 +226,7 @@ impl NextOwner {
                 let Some(host) = this.host.get() else { return };
                 this.install(&**host, now, &view);
                 if owns_vip {
-                    this.supervise(&*refresh, &view, wall);
+                    this.supervise(&*refresh, &facts, &view, wall);
                 }
             };
             if blocking(&env, work).await.is_none() {
@@ -288,10 +290,13 @@ impl NextOwner {
     }
 
     /// Applies deadlines and keeps the sticky sessions alive, as the proxy does for its own sessions.
-    fn supervise(&self, refresh: &Refresh, view: &View, wall: Timestamp) {
+    fn supervise(&self, refresh: &Refresh, facts: &Facts, view: &View, wall: Timestamp) {
         for (connection, passed) in self.passed().iter() {
             if passed.has_expired(&view.routes) {
                 lock(&self.ledger).order(*connection, SessionOrder::Expire);
+            }
+            if has_left_former_owner(facts, view, passed, wall) {
+                lock(&self.ledger).order(*connection, SessionOrder::Leave);
             }
             let used = passed.session.and_then(|session| {
                 let frontend = view.routes.frontend_at(Protocol::Tcp, connection.vip)?;
@@ -302,6 +307,32 @@ impl NextOwner {
             }
         }
     }
+}
+
+/// Whether a session still leads to its former owner's machine, although its client has moved on. The
+/// owner that moved the client may have failed before it gave its order.
+fn has_left_former_owner(
+    facts: &Facts,
+    view: &View,
+    passed: &PassedConnection,
+    wall: Timestamp,
+) -> bool {
+    let routes = &view.routes;
+    let session = passed
+        .session
+        .and_then(|s| Some((s.client.ip(), routes.server(s.server?)?)));
+    let Some((client, (backend, server))) = session else {
+        return false;
+    };
+    let bound = backend.bound(&view.stick, client, wall);
+    let own = backend.servers.iter().position(|s| s.id == server.id);
+    // A hung server keeps its sessions.
+    placement::of(facts, server.id).is_some_and(|place| facts.hosts(passed.node, &place))
+        && backend.on_down == OnDown::Finish
+        && server.hang.is_none()
+        && bound
+            .zip(own)
+            .is_some_and(|(bound, own)| bound != backend.bound_as(own))
 }
 
 /// Whether `node` is another server that could finish connections through this one.

@@ -240,3 +240,25 @@ fn a_lost_relay_is_an_advisory_and_arp_suppression_sends_an_alert() {
     site.reports.get_mut(&node(2)).unwrap().paths.has_arp_cache = true;
     assert_eq!(site.run(20), ["8 segment-fault warning"]);
 }
+
+fn blamed(site: &Site) -> Vec<String> {
+    let faults = site.tracker.faults(&site.state.facts);
+    let lost = faults.iter().filter(|f| f.kind == ConditionKind::NodeDown);
+    lost.map(|fault| fault.subject.clone()).collect()
+}
+
+#[test]
+fn a_cut_off_leader_records_no_fault_of_the_others() {
+    let mut site = serving_site();
+    site.owns = false;
+    site.unreachable.insert(node(2));
+    site.reports.get_mut(&node(1)).unwrap().segment_fault = Some(SegmentFault::NoHost);
+    site.run(60);
+    assert_eq!(blamed(&site), ["node-2"]);
+    assert_eq!(site.tracker.unrecorded(&site.state.facts), []);
+    site.reports.get_mut(&node(1)).unwrap().segment_fault = None;
+    site.unreachable.clear();
+    site.owns = true;
+    site.run(30);
+    assert_eq!(blamed(&site), NONE);
+}

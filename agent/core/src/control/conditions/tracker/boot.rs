@@ -5,7 +5,6 @@
 
 use super::{Seen, Tracker};
 use crate::base::time::Instant;
-use crate::control::conditions::ConditionKind;
 use crate::control::revert_guard::SegmentProbe;
 use crate::model::{AdminState, Severity};
 use crate::state::Facts;
@@ -20,12 +19,13 @@ impl Tracker {
     /// Whether the caller should survey the VIPs' segment, and pass on the result. `now` is the time
     /// of the last step.
     pub fn needs_survey(&self, now: Instant, facts: &Facts) -> bool {
-        let Some(loss) = self.seen.get(&(ConditionKind::QuorumLost, self.me.clone())) else {
+        let key = self.own_loss_of_quorum();
+        let Some(loss) = self.seen.get(&key) else {
             return false;
         };
         // The loss is only a warning while a survivor serves.
         let is_alert_due = loss.condition.severity == Severity::Critical
-            && self.quorum_lost_at.is_none()
+            && !self.raised.contains_key(&key)
             && self.has_lasted(loss, now);
         is_alert_due && now >= self.next_survey && self.awaits_switch_port(loss, now, facts)
     }

@@ -2,7 +2,10 @@
 //! a cut-off leader would deliver its events only after it has reconnected.
 
 use super::survivors::CUT_OFF_PAGES_AFTER;
-use super::{Change, Key, RESTART, Seen, Tracker, Viewpoint, beginning, eased_text, end, end_text};
+use super::{
+    Change, Key, RESTART, STEP_EVERY, Seen, Tracker, Viewpoint, beginning, eased_text, end,
+    end_text,
+};
 use crate::base::time::{Instant, outlasting};
 use crate::control::availability::CRITICAL_AFTER;
 use crate::control::conditions::{Condition, ConditionKind, ServerPhase};
@@ -31,6 +34,27 @@ impl Tracker {
     /// Restores [`Tracker::raised`] after a restart.
     pub fn resume_raised(&mut self, text: &str) {
         self.raised.extend(text.lines().filter_map(parse_alert));
+    }
+
+    /// This alert is repeated when a survivor begins or ceases to serve the clients.
+    pub(super) fn raise_quorum_alert(&mut self, now: Instant, facts: &Facts) -> Option<Change> {
+        let key = self.own_loss_of_quorum();
+        let seen = self.seen.get(&key)?;
+        let severity = seen.condition.severity;
+        let is_steady = now >= seen.steady_since + super::CONFIRMED;
+        let is_news = self.announced.is_none_or(|a| a != severity && is_steady);
+        let is_held = !self.raised.contains_key(&key) && self.awaits_switch_port(seen, now, facts);
+        if !is_news || is_held || !self.has_lasted(seen, now) {
+            return None;
+        }
+        // Every update and the end must reach the channels that got the first alert.
+        let alert = Condition {
+            severity: Severity::Critical,
+            ..seen.condition.clone()
+        };
+        self.announced = Some(severity);
+        self.raised.insert(key, Severity::Critical);
+        Some(Change::Raise(beginning(&alert)))
     }
 
     pub(super) fn raise_alerts(&mut self, now: Instant, facts: &Facts) -> Vec<Change> {
@@ -116,21 +140,49 @@ impl Tracker {
     /// because its own beginning may have been delivered later.
     pub(super) fn resolve_alerts(&mut self, now: Instant, facts: &Facts) -> Vec<Change> {
         let mut changes = Vec::new();
-        if self.raised.is_empty() || now < self.started + OUTAGE_KNOWN_WITHIN {
-            return changes;
-        }
         let mut raised = std::mem::take(&mut self.raised);
         raised.retain(|key, severity| {
             let persists = self.persists(key, *severity, now, facts);
             if !persists {
                 let seen = self.seen.get(key).map(|seen| &seen.condition);
-                let text = seen.map_or_else(|| end_text(facts, key), eased_text);
+                let text = seen.map_or_else(|| self.dated_end_text(facts, key), eased_text);
                 changes.push(Change::Resolve(end(key, *severity, &text)));
             }
             persists
         });
         self.raised = raised;
+        if !self.raised.contains_key(&self.own_loss_of_quorum()) {
+            self.announced = None;
+        }
         changes
+    }
+
+    /// No event dates a loss of quorum, so its end does.
+    fn dated_end_text(&self, facts: &Facts, key: &Key) -> String {
+        let text = end_text(facts, key);
+        let faults = self.faults(facts);
+        let loss = faults.latest(key.0, &key.1);
+        // After a restart, the record may have only an earlier loss.
+        match loss.filter(|_| key.0 == ConditionKind::QuorumLost && self.announced.is_some()) {
+            Some(loss) => format!("{text}, which it lost at {}", loss.start),
+            None => text,
+        }
+    }
+
+    /// Whether an outage may outlast the loss of quorum, whose end would then announce a recovery.
+    fn may_follow_quorum_loss(&self, now: Instant, facts: &Facts) -> bool {
+        let (viewpoint, since) = self.viewpoint;
+        // A new leader needs a failover timeout to find the nodes that are still missing.
+        let is_searching =
+            viewpoint.leads() && now < since + self.failover_timeout + STEP_EVERY / 2;
+        let is_unannounced = |(key, seen): (&Key, &Seen)| {
+            matches!(key.0, ConditionKind::BackendDown | ConditionKind::PortDown)
+                && seen.condition.severity == Severity::Critical
+                && facts.announced(key).is_none()
+                && !self.has_lasted(seen, now)
+        };
+        let has_just_started = now < self.started + self.settles_in();
+        has_just_started || is_searching || self.seen.iter().any(is_unannounced)
     }
 
     fn persists(&self, key: &Key, announced: Severity, now: Instant, facts: &Facts) -> bool {
@@ -141,6 +193,10 @@ impl Tracker {
         let is_log_current =
             !matches!(viewpoint, Viewpoint::Survivor | Viewpoint::LeaderWithoutLog);
         match key.0 {
+            ConditionKind::QuorumLost => {
+                present.is_some() || self.may_follow_quorum_loss(now, facts)
+            }
+            _ if now < self.started + OUTAGE_KNOWN_WITHIN => true,
             ConditionKind::VipDown if !is_log_current => present.is_some(),
             ConditionKind::VipDown => {
                 let is_observed = viewpoint == Viewpoint::Leader || knows_backends;

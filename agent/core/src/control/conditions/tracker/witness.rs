@@ -11,7 +11,7 @@ use super::{CLEAR_AFTER, EASED_AFTER, Key, RESTART, Seen, Tracker, Viewpoint};
 use crate::base::time::{Instant, Timestamp};
 use crate::base::units::millis;
 use crate::control::conditions::description::{Devices, describe};
-use crate::control::conditions::{Condition, ConditionKind, ServerPhase};
+use crate::control::conditions::{Condition, ConditionKind, ServerPhase, VipOwner};
 use crate::control::failover_report::ClockReading;
 use crate::control::failover_report::recorder::{Observation, ObservationKind};
 use crate::model::Severity;
@@ -71,8 +71,12 @@ pub(super) struct Witness {
     courses: BTreeMap<Key, Course>,
     /// The reports that are not stored yet.
     pending: Faults,
-    /// Since when this node has lacked quorum, until it knows whether it alone was cut off.
+    /// Since when this node has lacked quorum or a network, until it knows whether it alone was cut off.
     doubted_since: Option<Timestamp>,
+    /// It has been a survivor since then, so no other node has served.
+    has_served: bool,
+    /// It has led since then without hearing any host.
+    was_deaf: bool,
 }
 
 impl Witness {
@@ -272,7 +276,7 @@ impl Tracker {
         {
             start = start.min(open.announced_at);
         }
-        // The probes of a silent machine's servers begin only once its node is unreachable.
+        // The servers of a silent machine fail only once its node is unreachable.
         if condition.phase == ServerPhase::Lost
             && let Some(node) = placement::named(facts, &key.1).and_then(|place| place.node)
             && let Some(loss) = courses.get(&(ConditionKind::NodeDown, node.name.clone()))
@@ -338,12 +342,17 @@ impl Tracker {
         }
     }
 
-    /// Discards what this node saw without quorum, if the others had one meanwhile.
+    /// Discards what this node saw while it was cut off from a cluster that may have served.
     fn review_doubt(&mut self, now: ClockReading, facts: &Facts) {
         let (viewpoint, since) = self.viewpoint;
-        let loss = self.seen.get(&(ConditionKind::QuorumLost, self.me.clone()));
-        if viewpoint == Viewpoint::Survivor || loss.is_some() {
+        let is_survivor = viewpoint == Viewpoint::Survivor;
+        // A sole voter keeps its quorum behind a dead port.
+        let vip_down = self.seen.get(&(ConditionKind::VipDown, String::new()));
+        let is_deaf = vip_down.is_some_and(|seen| seen.condition.owner == VipOwner::Inaudible);
+        if is_survivor || is_deaf || self.seen.contains_key(&self.own_loss_of_quorum()) {
             self.witness.doubted_since.get_or_insert(now.wall);
+            self.witness.has_served |= is_survivor;
+            self.witness.was_deaf |= is_deaf;
             return;
         }
         // A follower needs a moment to receive the entries that it has missed.
@@ -352,15 +361,33 @@ impl Tracker {
         let Some(lost_at) = self.witness.doubted_since.take_if(|_| knows_log) else {
             return;
         };
+        let was_deaf = std::mem::take(&mut self.witness.was_deaf);
+        if std::mem::take(&mut self.witness.has_served) {
+            return self.end_own_absence(lost_at, facts);
+        }
         let later = facts.events.kept().filter(|event| event.at >= lost_at);
         let mut absences = later.filter_map(|e| e.what.condition(ConditionKind::NodeDown));
         // A node that has started without a network was reported before its own loss began.
         let is_absent = facts.announced(&(ConditionKind::NodeDown, self.me.clone()));
-        if is_absent.is_some() || absences.any(|note| note.subject == self.me) {
+        if was_deaf || is_absent.is_some() || absences.any(|note| note.subject == self.me) {
             let pending = &mut self.witness.pending.kept;
             pending.retain(|fault| fault.kind == ConditionKind::QuorumLost);
             let courses = &mut self.witness.courses;
             courses.retain(|key, _| key.0 == ConditionKind::QuorumLost);
+        }
+    }
+
+    /// A leader that has failed before this survivor's return has left its absence open.
+    fn end_own_absence(&mut self, returned_at: Timestamp, facts: &Facts) {
+        for fault in facts.faults.iter() {
+            let is_own = fault.machine == self.me && fault.start < returned_at;
+            let lasts = self.witness.pending.latest(fault.kind, &fault.subject);
+            if is_own && fault.end.is_none() && lasts.is_none() {
+                self.witness.pending.add(&Fault {
+                    end: Some(returned_at),
+                    ..fault.clone()
+                });
+            }
         }
     }
 

@@ -200,6 +200,12 @@ impl Checks {
         watched.evaluate(now, server, facts)
     }
 
+    pub fn postpone(&mut self, now: Instant, server: ServerId) {
+        if let Some(watched) = self.watched.get_mut(&server) {
+            watched.here.postpone(now);
+        }
+    }
+
     /// Handles a failed quick probe of a server on an unreachable node.
     ///
     /// The machine may only be frozen, so the configured checks usually decide. The probes replace

@@ -10,6 +10,7 @@
 //! module | job
 //! ---|---
 //! `machines` | probes the servers of unreachable nodes, and measures their silence
+//! `isolation` | tells silent machines from this node's own dead connection
 //! `failures` | dates the failure of a check or a port
 //! `proven` | knows which ports have ever worked
 //! `hangs` | marks a port that answers no request
@@ -20,6 +21,7 @@
 mod failures;
 mod findings;
 mod hangs;
+mod isolation;
 mod machines;
 mod parts;
 mod proven;
@@ -39,6 +41,7 @@ use crate::routing::refusal::RefusalEvidence;
 use crate::state::{Facts, placement};
 use failures::Failure;
 use hangs::{ReplyHistory, Unanswered};
+use isolation::Isolation;
 use machines::{ProbeResult, Silence};
 use proven::ProvenPorts;
 use sharing::Legacy;
@@ -75,6 +78,9 @@ pub(in crate::control::controller) struct Evidence {
     previous_owner_until: Instant,
     /// Earlier probes make no server silent.
     counts_from: Instant,
+    isolation: Isolation,
+    /// When this owner last found that it was no longer cut off.
+    reconnected_at: Instant,
     serving: Serving,
     config_version: u64,
     probed_at: BTreeMap<ServerId, Instant>,
@@ -128,8 +134,14 @@ impl Evidence {
                 self.reported_at = now;
             }
             Event::SharedEvidence(evidence) => self.on_shared(evidence),
+            Event::Surveyed { began, result } => self.on_surveyed(cx, *began, *result),
             Event::VipCheckFailing(since) => self.vip_check_fails_since = *since,
-            Event::ClientConnect(connect) => self.on_connect(&cx.facts, connect),
+            Event::ClientConnect(connect) => {
+                if connect.has_worked {
+                    self.on_client_served(cx, connect.began);
+                }
+                self.on_connect(&cx.facts, connect)
+            }
             Event::Exchange(seen) => self.on_exchange(cx, health, seen),
             Event::Checked {
                 server,
@@ -158,14 +170,6 @@ impl Evidence {
             application_fails_since: failure.map(|(failed, owned)| failed.max(owned)),
             ..self.serving.clone()
         }
-    }
-
-    /// When a port of another node's machine last accepted a connection from this one.
-    pub fn reached_peer_at(&self, cx: &Context<'_>) -> Instant {
-        let places = placement::on_nodes(&cx.facts, cx.other_members());
-        let servers = places.filter_map(|place| self.servers.get(&place.id));
-        let times = servers.flat_map(|server| server.port_worked_at.values());
-        times.copied().max().unwrap_or_default()
     }
 
     /// Notes the checks that a new configuration has added or changed.

@@ -7,7 +7,6 @@ use crate::control::controller::proposal::Proposal;
 use crate::control::controller::{Action, NodeReport};
 use crate::state::command::Command;
 use crate::state::events::condition::ConditionKind;
-use crate::state::events::rating::unreported_conditions;
 use crate::state::overlay::Overlay;
 use crate::state::restarts::{Restart, RestartStep};
 use crate::state::{Facts, placement, server_status};
@@ -89,7 +88,7 @@ impl Watch {
 }
 
 fn has_unreported_fault(facts: &Facts, node: NodeId) -> bool {
-    let mut open = unreported_conditions(facts);
+    let mut open = BTreeMap::from_iter(facts.open_conditions());
     // Redundancy also depends on the other nodes.
     open.remove(&(ConditionKind::RedundancyLost, String::new()));
     // A server that was active may rightly return as a passive one.
@@ -99,7 +98,8 @@ fn has_unreported_fault(facts: &Facts, node: NodeId) -> bool {
         }
     }
     let name = facts.node_name(node);
-    open.values().any(|cause| *cause == name)
+    open.values()
+        .any(|open| open.restart_of.as_ref() == Some(&name))
 }
 
 /// Whether no server of the machine warms up or awaits a verdict. One that is down has a condition,

@@ -129,14 +129,14 @@ fn a_port_fails_from_the_loss_of_its_last_listener_until_one_returns() {
     let outage = Availability::PortsDown([(RAW, since)].into());
     assert_eq!(site.outage(), Some(outage));
     site.report_closed(&SERVERS[1..], RAW);
+    site.connect(&SERVERS[..1], RAW, true);
     assert_eq!(site.outage(), None);
 }
 
 #[test]
-fn a_lasting_failure_does_not_end_merely_because_the_agents_omit_the_port() {
+fn a_failure_does_not_end_merely_because_the_agents_omit_the_port() {
     let mut site = Site::new(Source::Auto);
     site.report_closed(&SERVERS, RAW);
-    site.run(10_000);
     let outage = site.outage().unwrap();
     site.report_closed(&[], RAW);
     assert!(site.run(1500) >= SERVERS.len());

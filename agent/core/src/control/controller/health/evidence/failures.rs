@@ -50,8 +50,20 @@ impl Evidence {
                 server.first_failed_at.get_or_insert(connect.began);
             }
             self.on_failed(facts, &place, Part::Port(connect.port), connect.began);
+            self.backdate_failures(facts, &place);
         }
         self.publish(facts, &place, true);
+    }
+
+    /// A connect that has timed out may be older than the known failure of the whole server.
+    fn backdate_failures(&mut self, facts: &Facts, place: &Placement<'_>) {
+        let mut failures = std::mem::take(&mut self.server(place.id).failures);
+        for (part, failure) in &mut failures {
+            if part.effect(facts, place) == Effect::Server {
+                failure.since = self.onset(place, failure.since);
+            }
+        }
+        self.server(place.id).failures = failures;
     }
 
     /// Handles the result of a check or a probe.
@@ -111,7 +123,7 @@ impl Evidence {
                     // A quick probe has a short timeout, so a single failure proves little.
                     && self.is_silent(place.id)
                 {
-                    // The silence began a failover timeout before the first probe.
+                    // The silence began some time before the first probe.
                     let since = self.silences.get(&node).map_or(began, |s| s.start);
                     let since = since.max(self.counts_from).max(self.worked_at(place, port));
                     self.on_failed(facts, place, Part::Port(port), since.min(began));

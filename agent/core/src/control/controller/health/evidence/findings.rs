@@ -96,12 +96,13 @@ impl Evidence {
             let backend = place.backend;
             // The probes before a takeover count, or its clients would wait twice.
             let since = silence.start.max(self.counts_from);
-            if silence.end >= since + backend.connect_timeout {
+            let until = self.isolation.confirmed_until(silence.end);
+            if until >= since + backend.connect_timeout {
                 found.liveness.insert(place.id, Liveness::Overdue);
             }
             // They do not count for a reset. Nor do the probes of a guessed port or of a check that
             // is overridden, which a firewall may drop.
-            if silence.end >= since.max(owner_since) + SILENCE_MAX + backend.down_for
+            if until >= since.max(owner_since) + SILENCE_MAX + backend.down_for
                 && place.is_checked()
                 && cx.facts.forced_health(place.id) != Some(true)
                 && backend.on_down != OnDown::Keep

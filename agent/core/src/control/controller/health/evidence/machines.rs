@@ -1,9 +1,9 @@
 //! Probes the servers of an unreachable node before any check fails, and measures their silence.
 //!
-//! A follower starts probing before the election, so the next leader already knows which of the old
-//! leader's servers answer. Silence belongs to the machine, so a sign from its agent or from any of
-//! its servers ends it. It grows only with failed probes, and therefore not while this node is
-//! paused or lacks sockets.
+//! The probes begin after half a failover timeout, so the owner or the next leader already knows
+//! which servers answer when their node becomes unreachable. Silence belongs to the machine, so a
+//! sign from its agent or from any of its servers ends it. It grows only with failed probes, and
+//! therefore not while this node is paused or lacks sockets.
 
 use super::{Evidence, ServerHealth};
 use crate::base::id::{NodeId, ServerId};
@@ -48,6 +48,7 @@ impl Evidence {
         {
             watched.insert(leader);
         }
+        watched.extend(late_members(cx));
         self.silences.retain(|node, _| watched.contains(node));
         for &node in &watched {
             let since = missed_since(cx, now, node).max(self.runs_since).min(now);
@@ -183,6 +184,15 @@ impl Evidence {
 fn leader_suspect_at(cx: &Context<'_>) -> Option<(NodeId, Instant)> {
     let (leader, at) = cx.leaders.heard()?;
     Some((leader, at + cx.settings.failover_timeout / 2))
+}
+
+/// The members that have not answered this leader for half the failover timeout. Their servers'
+/// probes then have a result by the time that they count as unreachable.
+fn late_members(cx: &Context<'_>) -> impl Iterator<Item = NodeId> {
+    let limit = cx.settings.failover_timeout / 2;
+    let is_late = move |heard| cx.newest_lease().saturating_since(heard) >= limit;
+    let members = cx.other_members().filter(|_| cx.answers_for_vip());
+    members.filter(move |node| cx.term.grants.heard(*node).is_some_and(is_late))
 }
 
 /// When the next message of `node` was due.

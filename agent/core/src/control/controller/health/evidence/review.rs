@@ -6,7 +6,7 @@ use super::parts::{Effect, Part, announced_ports, is_probe_representative};
 use super::{Evidence, ServerHealth};
 use crate::base::id::ServerId;
 use crate::base::time::Instant;
-use crate::control::availability::{CRITICAL_AFTER, REPEAT_ABOVE, gets_clients};
+use crate::control::availability::{REPEAT_ABOVE, gets_clients};
 use crate::control::controller::context::Context;
 use crate::control::controller::{Action, CheckPurpose};
 use crate::model::AdminState;
@@ -39,6 +39,7 @@ impl Evidence {
             self.refusals = refusals;
             actions.push(Action::Refresh);
         }
+        self.review_isolation(cx, health, actions);
         if !cx.answers_for_vip() {
             return self.follow_other_owner(cx);
         }
@@ -118,13 +119,17 @@ impl Evidence {
             .node_id()
             .filter(|node| !cx.unreachable.contains(node));
         let has_report = node.and_then(|node| cx.report_of(node)).is_some();
-        // An agent also omits a closed port after its restart, and while it cannot list the
-        // listeners. That must not end a failure that the status may already show.
-        let failure = self.server(server).failures.get(&Part::Port(port)).copied();
-        let has_lasted = failure.is_some_and(|f| self.now >= f.since + CRITICAL_AFTER);
-        let needs_probe =
-            has_lasted && is_probe_representative(&cx.facts, &place) && self.gets_clients(server);
-        if has_report && !needs_probe {
+        if !has_report {
+            return;
+        }
+        // A listener may be stalled, and an agent also omits a closed port after its own restart.
+        if is_probe_representative(&cx.facts, &place) && self.gets_clients(server) {
+            self.next_review = self.now;
+            let now = self.now;
+            if let Some(failure) = self.server(server).failures.get_mut(&Part::Port(port)) {
+                failure.probe_at = now;
+            }
+        } else {
             self.on_open(&cx.facts, &place, port, self.now);
             self.publish(&cx.facts, &place, self.gets_clients(server));
         }

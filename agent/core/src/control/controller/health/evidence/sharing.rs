@@ -202,7 +202,9 @@ impl Evidence {
         if self.current_legacy(cx).is_none() {
             self.legacy = None;
         }
-        let Some(mut legacy) = self.legacy.take() else {
+        // What remains after the first step can wait for a review, as it may name many servers.
+        let is_due = |legacy: &mut Legacy| !legacy.is_inherited || self.now >= self.next_review;
+        let Some(mut legacy) = self.legacy.take_if(is_due) else {
             return;
         };
         legacy.evidence.servers.retain(|id, shared| {
