@@ -41,7 +41,7 @@ pub(crate) fn incident_statuses(facts: &Facts) -> Vec<pb::IncidentStatus> {
         node: i.turn.map_or_else(String::new, |t| facts.node_name(t.node)),
         tries: i.tries,
         said: reword(&i.result).into_owned(),
-        manual: i.manual.is_some(),
+        manual: i.is_requested_by_user(),
     };
     open.map(status).collect()
 }
@@ -96,6 +96,7 @@ fn examples(facts: &Facts, when: &Trigger) -> Vec<pb::WhenExample> {
         let incident = Incident {
             when: when.name.clone(),
             manual: None,
+            repair: None,
             cause: IncidentCause {
                 event: event.to_owned(),
                 name: name.clone(),
@@ -156,6 +157,15 @@ pub(crate) fn incident_warnings(facts: &Facts, snapshot: &ControllerStatus) -> V
     for when in &facts.config.triggers {
         let problem = obstacle(facts, snapshot, when).filter(|_| !when.dry_run);
         found.extend(problem.map(|why| format!("trigger {}: {why}", when.name)));
+    }
+    let abandoned = facts
+        .incidents
+        .open
+        .iter()
+        .filter(|(_, i)| i.is_abandoned_repair());
+    for (number, incident) in abandoned {
+        let report = incident.repair_report().unwrap_or_default();
+        found.push(format!("{report}: check the service on that machine, or dismiss this with `ha-cli actions forget {number}`"));
     }
     let open = facts.incidents.open.iter();
     for (number, i) in open.filter(|(_, i)| i.manual.is_none()) {

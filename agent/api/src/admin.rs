@@ -402,14 +402,15 @@ pub(crate) async fn adjust(
     }
 }
 
-/// Whether a restart on `node` is refused only because another node is out, although a server of
-/// `node` has failed. The restart leaves the quorum alone, and the wait would prolong the fault.
+/// Whether a restart on `node` is refused only because of work on another node, although a server
+/// of `node` has failed. The restart leaves the quorum alone, and the wait would prolong the fault.
 async fn is_repair(cx: &Context, node: NodeId, lock: &str) -> bool {
     let facts = cx.consensus.facts();
     let turn = facts.check_turn(&AdminTarget::Node(node), lock, cx.env.clock.wall());
     let usabilities = Routes::from_facts(&facts, &cx.overlay().await).usabilities();
     let mut own = placement::on_node(&facts, node).filter_map(|place| usabilities.get(&place.id));
-    matches!(turn, Err(Rejection::OtherNodeOut { .. }))
+    turn.is_err()
+        && facts.admin_of(node) == AdminState::Ready
         && own.any(|usability| usability.fails() || *usability == Usability::Down)
 }
 

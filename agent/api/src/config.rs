@@ -124,7 +124,11 @@ impl ConfigService {
         let stored = is_unchanged.then(|| self.cx.consensus.stored_config(facts.config_version));
         let (config, text) = match stored.flatten() {
             Some(stored) => (Arc::unwrap_or_clone(stored.config), stored.text),
-            None => (valid.config, text),
+            None => {
+                let mut config = valid.config;
+                old_defaults::restore(&mut config, &text, facts.active_version);
+                (config, text)
+            }
         };
         let expect = (r.expect_version > 0).then_some(r.expect_version);
         let command = match valid.retiming {

@@ -12,7 +12,15 @@ use toml_parser::lexer::TokenKind;
 
 const MASK: &str = "[hidden]";
 /// The keys of an `[[action]]` that are shown. A misspelt `command` is not among them.
-const ACTION_KEYS: [&str; 6] = ["name", "service", "ports", "timeout", "user", "directory"];
+const ACTION_KEYS: [&str; 7] = [
+    "name",
+    "service",
+    "ports",
+    "repair",
+    "timeout",
+    "user",
+    "directory",
+];
 
 /// Returns the file without credentials and comments. A file with a syntax error is withheld.
 pub fn redact(text: &str) -> String {

@@ -27,6 +27,7 @@ pub mod problem;
 pub mod quorum_advice;
 pub mod rebalance;
 pub mod recovery_guards;
+pub mod repair;
 pub mod revert_guard;
 pub mod routed_arp;
 pub mod sign_in_throttle;

@@ -35,6 +35,7 @@ mod queries;
 pub mod rebalancing;
 mod records;
 mod recovery;
+pub mod repairs;
 pub mod request;
 pub mod restarts;
 mod server_index;

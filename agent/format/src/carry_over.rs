@@ -28,7 +28,7 @@ structs! {
         bytes_out: u64,
     }
     ListReply { is_owner: bool, orders: BTreeMap<ClientConnection, SessionOrder>, dead: BTreeSet<ServerId> }
-    JobQuery { min_age: Duration }
+    JobQuery { min_age: Duration, [7] hung_ports: Option<std::collections::BTreeSet<u16>> }
     JobCount { jobs: u64, [7] stalled: u64 = 0 }
 }
 

@@ -44,6 +44,7 @@ pub use pattern::{PatternError, check as check_pattern, is_found as pattern_is_f
 pub use shortage::find_shortage;
 pub use tls::verifying_client;
 
+use ha_core::control::repair::RunState;
 use ha_core::model::check::{CheckKind, CheckResult, CheckStatus, Probe};
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -78,6 +79,20 @@ impl CheckContext {
     /// Checks whether a local service is running.
     pub async fn service(&self, name: &str, within: Duration) -> CheckResult {
         self.services.probe(name, within).await
+    }
+
+    /// Tells a crash of a local service from a stop.
+    pub async fn run_state(&self, name: &str, within: Duration) -> RunState {
+        let found = self.service(name, within).await;
+        if found.passed() {
+            return RunState::Running;
+        }
+        let asking = tokio::time::timeout(within, self.services.has_crashed(name));
+        if found.certain && asking.await == Ok(true) {
+            RunState::Crashed
+        } else {
+            RunState::Other
+        }
     }
 
     /// Waits until the state of a checked service may have changed.

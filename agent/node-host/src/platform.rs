@@ -12,6 +12,6 @@ use windows as system;
 
 pub use system::{
     HAS_KERNEL_MODE, connect_noting_icmp, connections_to, dead_host_responder, find_host, listen,
-    prepare_handshake_probe, run_warden, tcp_listeners,
+    prepare_handshake_probe, run_warden, sockets_on, tcp_listeners,
 };
 pub(crate) use system::{remove_addresses, remove_clientip_rules, remove_direct_rules, start_vips};

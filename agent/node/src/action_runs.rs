@@ -6,6 +6,8 @@
 //!   ActionRuns: log --step--> Actions::run --result--> this node's report, until the log has it
 //! ```
 
+mod repairs;
+
 use crate::consensus::Consensus;
 use crate::consensus::types::Runtime;
 use crate::driver::DriverHandle;
@@ -16,9 +18,11 @@ use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
 use ha_core::control::action_runs::{ActionReport, ActionRun, ActionRunner, decide};
 use ha_core::control::controller::RaftRole;
+use ha_core::control::repair::{LocalSocket, Repairable, RunState};
+use ha_core::model::PortRange;
 use ha_core::state::Facts;
 use ha_core::state::command::Command;
-use ha_core::state::incidents::{ActionOffer, RunResult};
+use ha_core::state::incidents::{ActionOffer, IncidentCommand, RunResult};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -26,6 +30,8 @@ use std::time::Duration;
 
 /// Interval between checks for due work.
 const INTERVAL: Duration = Duration::from_millis(250);
+/// The same while only the request of a repair can come.
+const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 /// Timeout for committing a step. The step is then decided again.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long shutdown waits for running actions.
@@ -38,12 +44,23 @@ pub trait Actions: Send + Sync + 'static {
     fn offers(&self) -> BTreeMap<String, ActionOffer>;
     /// Runs an action and returns its result. The implementation enforces the timeout.
     fn run(&self, run: ActionRun) -> Boxed<RunResult>;
+
+    /// The services that this node may repair.
+    fn repairable(&self) -> Vec<Repairable>;
+
+    /// The state of one of those.
+    fn state_of(&self, service: &str) -> Boxed<RunState>;
+
+    /// The TCP connections to these ports or to those of an action, on any address of this machine.
+    /// `None` if they cannot be listed.
+    fn sockets(&self, ports: Vec<PortRange>) -> Boxed<Option<Vec<LocalSocket>>>;
 }
 
 /// The cluster-wide actions that this node runs, and their reported state.
 pub struct ActionRuns {
     runner: Mutex<ActionRunner>,
     report: Mutex<ActionReport>,
+    requests: Mutex<Vec<IncidentCommand>>,
     actions: Arc<dyn Actions>,
     /// The agent is shutting down and offers no more actions.
     stopping: AtomicBool,
@@ -54,6 +71,7 @@ impl ActionRuns {
         Arc::new(ActionRuns {
             report: Mutex::new(report_of(&runner, BTreeMap::new(), Instant::ZERO)),
             runner: Mutex::new(runner),
+            requests: Mutex::default(),
             actions,
             stopping: AtomicBool::new(false),
         })
@@ -61,8 +79,9 @@ impl ActionRuns {
 
     /// The state to include in this node's report.
     pub fn report(&self) -> ActionReport {
-        let reported = lock(&self.report);
-        reported.clone()
+        let mut report = lock(&self.report).clone();
+        report.requests.clone_from(&lock(&self.requests));
+        report
     }
 
     /// Starts the actions assigned to this node, until the node stops.
@@ -80,7 +99,7 @@ impl ActionRuns {
             offers.retain(|action, _| named(action) && !self.stopping.load(Ordering::Relaxed));
             let runs = self.with(|runner| runner.step(&facts, env.clock.now()));
             for run in runs {
-                self.clone().begin(run, &env);
+                self.clone().begin(run, consensus.clone(), &env);
             }
             let reported = self.with(|runner| report_of(runner, offers, env.clock.now()));
             *lock(&self.report) = reported;
@@ -97,11 +116,19 @@ impl ActionRuns {
         }
     }
 
-    fn begin(self: Arc<Self>, run: ActionRun, env: &Environment) {
+    fn begin<R: Runtime>(
+        self: Arc<Self>,
+        run: ActionRun,
+        consensus: Consensus<R>,
+        env: &Environment,
+    ) {
         tracing::info!(incident = run.number, action = %run.action, "cluster action started");
         let running = async move {
             let (number, turn) = (run.number, run.turn);
-            let ended = self.actions.run(run).await;
+            let ended = match run.repair.clone() {
+                Some(repair) => repairs::carry_out(&consensus, &*self.actions, run, &repair).await,
+                None => self.actions.run(run).await,
+            };
             tracing::info!(incident = number, how = ?ended.how, "cluster action finished: {}", ended.text);
             self.with(|runner| runner.ended(number, turn, ended));
         };
@@ -127,7 +154,7 @@ fn report_of(
     report
 }
 
-/// Whether [`ActionRuns::run`] and [`lead`] can have work.
+/// Whether [`ActionRuns::run`] can have work.
 pub fn are_in_use(facts: &Facts) -> bool {
     !facts.config.triggers.is_empty() || !facts.incidents.open.is_empty()
 }
@@ -139,9 +166,12 @@ pub async fn lead<R: Runtime>(
     clock: Arc<dyn Clock>,
 ) {
     loop {
-        clock.rest(INTERVAL).await;
+        let is_busy = are_in_use(&consensus.facts());
+        clock
+            .rest(if is_busy { INTERVAL } else { IDLE_INTERVAL })
+            .await;
         let (facts, news) = (consensus.facts(), consensus.raft_status());
-        if !are_in_use(&facts) || news.role != RaftRole::Leader {
+        if news.role != RaftRole::Leader {
             continue;
         }
         let reported = driver.ask(|c| {
@@ -183,6 +213,7 @@ mod tests {
         assert_eq!(idle, report_of(&runner, BTreeMap::new(), Instant::ZERO));
         assert_eq!(idle.ticket.life, 7, "a restart is still recognised");
         let offer = ActionOffer {
+            is_service: false,
             idempotent: true,
             timeout: Duration::from_secs(1),
         };

@@ -1,8 +1,9 @@
 //! Gives today's defaults to the configurations that older releases stored.
 //!
 //! Release 0.2.0 stored 30 s where the file set no `client_fin_timeout` or `server_fin_timeout`.
-//! Before record version 5, a missing `on_down` was stored as `"purge"`. The file's text is stored
-//! too, and tells such a default from an explicit value.
+//! Before record version 5, a missing `on_down` was stored as `"purge"`. Before version 7, a
+//! missing `avoid_hung` or `auto_rebalance` was stored as `false`. The file's text is stored too, and
+//! tells such a default from an explicit value.
 //!
 //! active version | the replicated state | what readers get
 //! ---|---|---
@@ -38,24 +39,38 @@ pub fn apply(state: &mut ClusterState, stamped: &StampedCommand) -> CommandResul
 /// A converted configuration as it was in effect at `active`. The audit log describes it so.
 pub fn at_version(version: &ConfigVersion, active: RecordVersion) -> Arc<ClusterConfig> {
     let mut config = version.config.clone();
-    if active < FINISH_FROM {
-        let file = File::of(&version.text);
-        for (place, backend) in Arc::make_mut(&mut config).backends.iter_mut().enumerate() {
-            if file.omits("backend", place, "on_down") {
-                backend.on_down = OnDown::Purge;
-            }
-        }
+    if active < CONVERTED_FROM {
+        restore(Arc::make_mut(&mut config), &version.text, active);
     }
     config
 }
 
-/// Most configurations have none of the old values, and their text is never parsed.
+/// Gives a configuration the defaults that the other nodes expect in the log at `active`.
+pub fn restore(old: &mut ClusterConfig, text: &str, active: RecordVersion) {
+    if active >= CONVERTED_FROM {
+        return;
+    }
+    let file = File::of(text);
+    old.auto_rebalance &= !file.omits_from_cluster("auto_rebalance");
+    for (place, backend) in old.backends.iter_mut().enumerate() {
+        backend.avoid_hung &= !file.omits("backend", place, "avoid_hung");
+        if active < FINISH_FROM && file.omits("backend", place, "on_down") {
+            backend.on_down = OnDown::Purge;
+        }
+    }
+}
+
+/// The text of a configuration without any of the old values is never parsed.
 fn may_be_old(config: &ClusterConfig) -> bool {
     let clients = config.frontends.iter().map(|f| f.client_fin_timeout);
     let servers = config.backends.iter().map(|b| b.server_fin_timeout);
     let mut timeouts = clients.chain(servers);
     timeouts.any(|timeout| OLD_FIN_TIMEOUTS.contains(&timeout))
-        || config.backends.iter().any(|b| b.on_down == OnDown::Purge)
+        || config
+            .backends
+            .iter()
+            .any(|b| b.on_down == OnDown::Purge || !b.avoid_hung)
+        || !config.auto_rebalance
 }
 
 fn convert_config(config: &mut Arc<ClusterConfig>, text: &str) {
@@ -64,6 +79,7 @@ fn convert_config(config: &mut Arc<ClusterConfig>, text: &str) {
     }
     let file = File::of(text);
     let config = Arc::make_mut(config);
+    config.auto_rebalance |= file.omits_from_cluster("auto_rebalance");
     for (place, frontend) in config.frontends.iter_mut().enumerate() {
         let is_default = file.omits("frontend", place, "client_fin_timeout");
         convert_fin_timeout(&mut frontend.client_fin_timeout, is_default);
@@ -71,6 +87,7 @@ fn convert_config(config: &mut Arc<ClusterConfig>, text: &str) {
     for (place, backend) in config.backends.iter_mut().enumerate() {
         let is_default = file.omits("backend", place, "server_fin_timeout");
         convert_fin_timeout(&mut backend.server_fin_timeout, is_default);
+        backend.avoid_hung |= file.omits("backend", place, "avoid_hung");
         if backend.on_down == OnDown::Purge && file.omits("backend", place, "on_down") {
             backend.on_down = OnDown::Finish;
         }
@@ -99,6 +116,12 @@ impl File {
     fn omits(&self, name: &str, place: usize, key: &str) -> bool {
         let table = self.0.get(name).and_then(|tables| tables.get(place));
         table.is_some_and(|table| table.get(key).is_none())
+    }
+
+    /// The table `cluster` is optional, so only an empty text keeps the stored value.
+    fn omits_from_cluster(&self, key: &str) -> bool {
+        let value = self.0.get("cluster").and_then(|table| table.get(key));
+        !self.0.is_empty() && value.is_none()
     }
 }
 

@@ -16,4 +16,4 @@ pub use platform::{
     boot_id, ephemeral_ports, hostname, kernel_release, listener_ids, port_owner, tcp_listeners,
 };
 #[cfg(windows)]
-pub use windows::{is_server, tcp_connections_v4, tcp_states};
+pub use windows::{is_server, tcp_connections_v4, tcp_receivers, tcp_states};

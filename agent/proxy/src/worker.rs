@@ -329,6 +329,10 @@ impl Worker {
 
     /// Records a half-close towards a side, which may shorten its timeout.
     pub(super) fn note_half_close(&self, entry: &SessionEntry, towards: Side) {
+        if towards == Side::Client {
+            // At the session's end, both sides have closed, and their order is unknown.
+            entry.review_request(&self.shared, self.coarse(), Some(CloseReason::Finished));
+        }
         if let Some(left) = entry.timers().half_closed(towards, self.coarse()) {
             self.sweep.check_no_later(entry, left, self.coarse());
         }
@@ -341,7 +345,7 @@ impl Worker {
             Side::Client if entry.reply().is_awaited() => {
                 self.sweep.check_no_later(entry, REPLY_INTERVAL, now)
             }
-            Side::Server if entry.reply().is_report_due(now) => self.note_reply(entry),
+            Side::Server if entry.reply().is_awaited() => self.note_reply(entry),
             _ => {}
         }
     }

@@ -37,6 +37,7 @@ mod timing;
 mod undefined;
 mod undo;
 mod unrecorded;
+mod update;
 mod web;
 
 pub use options::{Options, parse_timing};
@@ -68,6 +69,9 @@ pub async fn run(options: Options, json: bool) -> Result<Report, SetupError> {
         return Err(SetupError::NotAdministrator);
     }
     let agent_toml = survey::read_if_exists(&layout.config)?;
+    if options.update {
+        return update::run(&options, &layout, agent_toml, terminal);
+    }
     let (request, node) = match existing::node(&options, agent_toml.as_deref()) {
         Some(node) => {
             layout.data_dir.clone_from(&node.config.data_dir);

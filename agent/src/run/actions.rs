@@ -5,12 +5,15 @@ use crate::BoxError;
 use ha_config::ActionConfig;
 use ha_core::base::id::NodeId;
 use ha_core::control::action_runs::{ActionRun, ActionRunner};
+use ha_core::control::repair::{LocalSocket, Repairable, RunState};
+use ha_core::model::PortRange;
 use ha_core::routing::view::View;
 use ha_core::state::incidents::{ActionOffer, RunOutcome, RunResult};
 use ha_health_check::{Action, CheckContext};
 use ha_node::action_runs::{ActionRuns, Actions, are_in_use, lead};
 use ha_node::environment::{Boxed, Clock, Environment};
 use ha_node_host::environment::Node;
+use ha_node_host::platform::sockets_on;
 use ha_os::process::can_switch_user;
 use ha_os::users::{self, Account};
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,6 +23,8 @@ use tokio::sync::watch;
 
 /// Limits the wakeups for changes of the view, which include every sticky session.
 const CHANGE_PAUSE: Duration = Duration::from_millis(100);
+/// The time for one query of the service manager.
+const STATE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Blocks on user lookups, so call it before the node starts.
 ///
@@ -80,6 +85,7 @@ struct LocalActions {
     machine: Arc<CheckContext>,
     offers: BTreeMap<String, ActionOffer>,
     by_hand: BTreeSet<String>,
+    repairable: Vec<Repairable>,
     clock: Arc<dyn Clock>,
 }
 
@@ -93,6 +99,7 @@ pub fn runner(
     let offer = |a: &ActionConfig| ActionOffer {
         idempotent: a.idempotent,
         timeout: a.timeout,
+        is_service: a.control.is_some(),
     };
     let runner = ActionRunner::new(me, rand::random::<u64>().max(1), clock.now());
     let offers = allowed.iter().map(|a| (a.name.clone(), offer(a)));
@@ -101,22 +108,40 @@ pub fn runner(
         machine,
         offers: offers.collect(),
         by_hand: by_hand.map(|a| a.name.clone()).collect(),
+        repairable: allowed
+            .iter()
+            .filter(|a| a.repair)
+            .map(repairable)
+            .collect(),
         clock,
     };
     ActionRuns::new(runner, Arc::new(allowed))
 }
 
-/// Starts the runner, and the task with which the leader assigns runs.
+fn repairable(action: &ActionConfig) -> Repairable {
+    let service = action.service.as_ref();
+    Repairable {
+        name: service.unwrap_or(&action.name).clone(),
+        start: service.map(|service| format!("{service}:start")),
+        restart: action.name.clone(),
+        ports: action.ports.clone(),
+    }
+}
+
+/// Starts the runner, the watch on the services, and the task with which the leader assigns runs.
 pub fn start(
     turns: &Arc<ActionRuns>,
     node: &Node,
     env: &Environment,
     mut changes: watch::Receiver<Arc<View>>,
 ) {
-    let (consensus, clock, tasks) = (node.consensus.clone(), env.clock.clone(), env.tasks.clone());
+    let (consensus, clock) = (node.consensus.clone(), env.clock.clone());
     let keeping = turns.clone().run(consensus.clone(), env.clone());
     let leading = lead(consensus.clone(), node.driver.clone(), clock.clone());
-    // Both tasks poll, so they start only with the first trigger or manual run.
+    let watching = turns.clone().watch(consensus.clone(), node.driver.clone());
+    env.tasks.spawn("repairs", Box::pin(watching));
+    env.tasks.spawn("incidents", Box::pin(leading));
+    // The runner polls often, so it starts only with the first trigger or incident.
     let starting = async move {
         while !are_in_use(&consensus.facts()) {
             clock.sleep(CHANGE_PAUSE).await;
@@ -124,15 +149,34 @@ pub fn start(
                 return;
             }
         }
-        tasks.spawn("turns", Box::pin(keeping));
-        leading.await;
+        keeping.await;
     };
-    env.tasks.spawn("incidents", Box::pin(starting));
+    env.tasks.spawn("turns", Box::pin(starting));
 }
 
 impl Actions for LocalActions {
     fn offers(&self) -> BTreeMap<String, ActionOffer> {
         self.offers.clone()
+    }
+
+    fn repairable(&self) -> Vec<Repairable> {
+        self.repairable.clone()
+    }
+
+    fn state_of(&self, service: &str) -> Boxed<RunState> {
+        let mut all = self.repairable.iter();
+        if all.any(|known| known.name == service && known.start.is_none()) {
+            return Box::pin(std::future::ready(RunState::Running));
+        }
+        let (machine, service) = (self.machine.clone(), service.to_owned());
+        Box::pin(async move { machine.run_state(&service, STATE_TIMEOUT).await })
+    }
+
+    fn sockets(&self, mut ports: Vec<PortRange>) -> Boxed<Option<Vec<LocalSocket>>> {
+        let of_actions = self.machine.actions().flat_map(|action| &action.ports);
+        ports.extend(of_actions.copied().map(PortRange::tcp));
+        let list = move || sockets_on(&ports);
+        Box::pin(async move { tokio::task::spawn_blocking(list).await.ok()?.ok() })
     }
 
     fn run(&self, run: ActionRun) -> Boxed<RunResult> {

@@ -519,6 +519,13 @@ pub(super) fn frontends(status: &StatusReply, wide: bool) -> Table {
     ];
     let has_direct = status.has_direct_frontend();
     columns.extend(has_direct.then_some("FORWARD"));
+    // Scripts read the columns of the wide form.
+    let has_unwatched = !wide
+        && status
+            .frontends
+            .iter()
+            .any(|f| !f.unwatched_ports.is_empty());
+    columns.extend(has_unwatched.then_some("NOT WATCHED FOR HANGS"));
     let mut table = Table::new(&columns);
     for f in &status.frontends {
         let tint = if f.status == "OPEN" {
@@ -549,7 +556,8 @@ pub(super) fn frontends(status: &StatusReply, wide: bool) -> Table {
             names.backend(&f.backend).into(),
         ];
         let forward = has_direct.then(|| f.forward.as_str().into());
-        table.row(cells.into_iter().chain(forward));
+        let unwatched = has_unwatched.then(|| f.unwatched_ports.as_str().into());
+        table.row(cells.into_iter().chain(forward).chain(unwatched));
     }
     table
 }

@@ -48,7 +48,7 @@ impl Topology {
 
     /// Writes the files and returns the paths of each `agent.toml` and of `cluster.toml`.
     pub fn write(&self, dir: &Path) -> io::Result<(Vec<PathBuf>, PathBuf)> {
-        write_files(dir, &self.agents, "", &self.cluster_toml()?)
+        write_files(dir, &self.agents, |_| String::new(), &self.cluster_toml()?)
     }
 
     fn cluster_toml(&self) -> io::Result<String> {
@@ -93,7 +93,7 @@ check = {{ inter = "1s", fall = 3, rise = 2 }}
 pub fn write_files(
     dir: &Path,
     listen: &[SocketAddr],
-    agent_lines: &str,
+    agent_lines: impl Fn(&Path) -> String,
     cluster_toml: &str,
 ) -> io::Result<(Vec<PathBuf>, PathBuf)> {
     let mut agents = Vec::new();
@@ -101,7 +101,10 @@ pub fn write_files(
         let data = dir.join(name);
         std::fs::create_dir_all(&data)?;
         let path = dir.join(format!("{name}.toml"));
-        std::fs::write(&path, agent_toml(name, &data, *listen) + agent_lines)?;
+        std::fs::write(
+            &path,
+            agent_toml(name, &data, *listen) + &agent_lines(&data),
+        )?;
         agents.push(path);
     }
     let cluster = dir.join("cluster.toml");

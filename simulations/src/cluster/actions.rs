@@ -11,13 +11,15 @@ use super::world::NodeWorld;
 use ha_core::base::id::Epoch;
 use ha_core::control::action_runs::{ActionRun, ActionRunner, decide, variables};
 use ha_core::control::controller::RaftRole;
-use ha_core::model::{EVERY_SERVER, ServerName, Trigger, TriggerCondition};
+use ha_core::control::repair::{LocalSocket, Repairable, RunState};
+use ha_core::model::{EVERY_SERVER, PortRange, ServerName, Trigger, TriggerCondition};
 use ha_core::state::command::Command;
 use ha_core::state::incidents::{ActionOffer, IncidentCommand, ManualRun, RunOutcome, RunResult};
 use ha_node::Node;
 use ha_node::action_runs::{ActionRuns, Actions, lead};
 use ha_node::environment::{Boxed, Clock as _};
 use std::collections::BTreeMap;
+use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -95,9 +97,22 @@ impl Actions for Programs {
         let offer = |name: &str| ActionOffer {
             idempotent: name != ONCE,
             timeout: TIMEOUT,
+            is_service: false,
         };
         let names = [ONCE, "remember-jobs", ROUTE];
         names.map(|name| (name.to_owned(), offer(name))).into()
+    }
+
+    fn repairable(&self) -> Vec<Repairable> {
+        Vec::new()
+    }
+
+    fn state_of(&self, _: &str) -> Boxed<RunState> {
+        Box::pin(ready(RunState::Other))
+    }
+
+    fn sockets(&self, _: Vec<PortRange>) -> Boxed<Option<Vec<LocalSocket>>> {
+        Box::pin(ready(None))
     }
 
     fn run(&self, run: ActionRun) -> Boxed<RunResult> {
@@ -122,16 +137,16 @@ impl Actions for Programs {
 }
 
 pub fn turns(me: usize, universe: &Arc<Universe>, world: &Arc<NodeWorld>) -> Arc<ActionRuns> {
+    let programs = Programs {
+        me,
+        universe: universe.clone(),
+        world: world.clone(),
+    };
+    let actions = super::site::service_manager(universe, me).unwrap_or_else(|| Arc::new(programs));
     // Unique, because a machine never starts two processes at the same instant.
     let life = world_now() + me as u64 + 1;
     let runner = ActionRunner::new(universe.id_of(me), life, world.now());
-    let (universe, world) = (universe.clone(), world.clone());
-    let programs = Programs {
-        me,
-        universe,
-        world,
-    };
-    ActionRuns::new(runner, Arc::new(programs))
+    ActionRuns::new(runner, actions)
 }
 
 /// Starts the agent's action tasks and those of a planted bug.
@@ -146,6 +161,12 @@ pub fn begin(
     let (consensus, clock) = (node.consensus.clone(), outside.clock.clone());
     scheduler::spawn_on(me, turns.clone().run(consensus.clone(), outside.clone()));
     scheduler::spawn_on(me, lead(consensus.clone(), node.driver.clone(), clock));
+    if universe.theme != Theme::Once {
+        scheduler::spawn_on(
+            me,
+            turns.clone().watch(consensus.clone(), node.driver.clone()),
+        );
+    }
     match universe.planted {
         Planted::TwoRunners => {
             let twin = self::turns(me, universe, world);
@@ -187,6 +208,7 @@ async fn hasty(
                 action: incident.action(&facts).unwrap_or_default().to_owned(),
                 variables: variables(&facts, number, incident),
                 manual: incident.manual.is_some(),
+                repair: None,
             };
             let (universe, world) = (universe.clone(), world.clone());
             let programs = Programs {

@@ -127,7 +127,7 @@ async fn run(universe: Arc<Universe>, me: usize, founding: bool) -> std::io::Res
             }
             e @ StartError::OtherCluster(_) => std::io::Error::other(e),
         })?;
-    if universe.theme == Theme::Once {
+    if universe.theme == Theme::Once || super::site::service_manager(&universe, me).is_some() {
         let turns = open
             .turns
             .get_or_init(|| actions::turns(me, &universe, &world));

@@ -32,10 +32,12 @@ mod patch_night;
 mod pauses;
 mod proxy;
 mod rebalancing;
+mod repairs;
 mod scenario;
 mod services;
 mod session;
 mod setup;
+mod strangers;
 mod tamper;
 mod truth;
 mod waits;
@@ -47,6 +49,7 @@ pub use host::Host;
 pub use machines::{
     identify_listeners, listeners, probe, save_listeners, saved_listeners, shortage,
 };
+pub use repairs::service_manager;
 pub use scenario::Scenario;
 pub use setup::{SIZES, Setup, timing_of};
 pub use tamper::on_event;
@@ -84,6 +87,10 @@ pub struct Model {
     /// How many numbers the calendar has drawn.
     draws: u64,
     rebalancing: rebalancing::Observed,
+    repairs: repairs::Observed,
+    /// No healthy device connects.
+    is_quiet: bool,
+    have_strangers_left: bool,
     /// The devices and their judge, which end before the rebalancing.
     routine: Vec<tokio::task::AbortHandle>,
 }
@@ -166,8 +173,10 @@ pub async fn run(universe: &Arc<Universe>, setup: Arc<Setup>) {
     world_ms(SETTLES_IN).await;
     site.spawn_routine(devices::start(site.clone()));
     site.spawn_routine(judge::watch(site.clone()));
+    strangers::start(&site);
     world_ms(site.between(3000, 8000)).await;
     calendar::play(&site).await;
+    strangers::leave(&site).await;
     while site.awaits_restart() {
         world_ms(1000).await;
     }

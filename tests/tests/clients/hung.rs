@@ -219,7 +219,13 @@ impl Site {
     fn ask_until_marked(&self, nodes: &[u8], severity: &str) {
         let mark = |node| format!("app/server-{node}:{PORT} {severity}");
         let expected = Vec::from_iter(nodes.iter().map(mark));
-        wait::until(&format!("the marks {expected:?}"), MOVED_WITHIN, || {
+        // A hang of all takes a minute longer if a recent client does not ask again.
+        let within = if severity == "crit" {
+            TRIED_WITHIN
+        } else {
+            MOVED_WITHIN
+        };
+        wait::until(&format!("the marks {expected:?}"), within, || {
             self.ask_all();
             let marks = hangs::marks(&self.cluster);
             (marks == expected)

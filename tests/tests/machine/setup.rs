@@ -3,6 +3,7 @@
 
 mod guides;
 mod rejoin;
+mod repair;
 mod replacement;
 mod restore;
 mod walkthrough;

@@ -43,7 +43,11 @@ pub(super) fn of(
     let frontend = |f: &Frontend| {
         let view = routes.frontend(&f.name).filter(|_| is_owner);
         let state = view.map(|view| snapshot.serving.of_service(&snapshot.routes, view));
+        let unwatched = view
+            .into_iter()
+            .flat_map(|view| snapshot.serving.unjudged_ports(view));
         pb::FrontendStatus {
+            unwatched_ports: Vec::from_iter(unwatched.map(|ports| ports.to_string())).join(","),
             availability: state.map_or("", |state| state.word()).to_owned(),
             ..frontend_status(f, &routes, counts, owner.is_some())
         }
@@ -205,6 +209,7 @@ pub(crate) fn frontend_status(
         last_denied: last(count.denied),
         // Filled in by `status`.
         availability: String::new(),
+        unwatched_ports: String::new(),
         heaviest: String::new(),
         heaviest_sessions: 0,
     }

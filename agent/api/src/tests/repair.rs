@@ -21,33 +21,31 @@ check = { tcp = 5022, inter = "1s", fall = 3, rise = 2 }
 server = [{ name = "a", node = "node-1" }, { name = "b", node = "node-2" }]
 "#;
 
-/// The server answers on both ports, and then leaves the requests of several clients unanswered.
+/// The server answers two clients on both ports, and then leaves their requests unanswered. The
+/// server `a` answers those that `b` has failed.
 pub(super) async fn hang(cluster: &TestCluster, server: &str) {
-    let server = cluster
-        .consensus(1)
-        .facts()
-        .server_id("app", server)
-        .unwrap();
-    let replied_at = PausedClock.now();
-    for client in 0..5 {
-        let (outcome, prompt) = match client {
-            0 => (Outcome::Prompt, 30),
-            _ => (Outcome::Unanswered(3 * SECOND), 0),
-        };
-        for port in [5012, 5022] {
-            // Clients that have marked one server do not count against the next.
-            let client = [10, 1, server.0 as u8, client].into();
+    let facts = cluster.consensus(1).facts();
+    let exchange = |server: &str, outcome, age| {
+        for (port, client) in [(5012, 1), (5012, 2), (5022, 1), (5022, 2)] {
             cluster.driver(1).send(Event::Exchange(Exchange {
-                server,
+                server: facts.server_id("app", server).unwrap(),
                 port,
-                client,
+                local: ([10, 0, 0, 100], port).into(),
+                client: [10, 1, 0, client].into(),
                 outcome,
-                prompt,
-                replied_at,
+                began: PausedClock.now().saturating_sub(age),
             }));
         }
+    };
+    exchange(server, Outcome::Answered, Duration::ZERO);
+    for _ in 0..4 {
         sleep(5 * SECOND).await;
+        exchange(server, Outcome::Failed, 3 * SECOND);
     }
+    if server == "b" {
+        exchange("a", Outcome::Answered, Duration::ZERO);
+    }
+    sleep(5 * SECOND).await;
 }
 
 async fn only_card(cluster: &TestCluster) -> pb::Problem {
@@ -67,8 +65,8 @@ fn failed(node: &str, ports: &[u32]) -> pb::FailedService {
 #[tokio::test(start_paused = true)]
 async fn a_hung_server_is_one_card_and_so_is_a_hang_of_all() {
     for (key, effect) in [
-        ("", "set `avoid_hung = true`"),
-        ("avoid_hung = true", "devices use node-1 from"),
+        ("avoid_hung = false", "remove `avoid_hung = false`"),
+        ("", "devices use node-1 from"),
     ] {
         let cluster = TestCluster::start(3, &format!("{SITE}{key}")).await;
         sleep(10 * SECOND).await;

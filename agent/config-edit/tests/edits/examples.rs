@@ -503,17 +503,6 @@ fn a_typed_name_gives_the_identifier_and_the_display_name() {
 }
 
 #[test]
-fn a_new_service_avoids_hung_servers() {
-    let new = edit(
-        SITE,
-        &add_service("dispatcher-suite"),
-        &[("name", "second")],
-    )
-    .unwrap();
-    assert!(new.text.contains("avoid_hung"));
-}
-
-#[test]
 fn an_edit_of_an_old_file_leaves_only_current_names() {
     let old = "[cluster]\r\npromise = '5s' # backups\r\njournal.keep = '7d'\r\n";
     let job = Job::ChangeSetting(ha_config_edit::Setting::Timing);

@@ -43,6 +43,8 @@ pub struct ActionConfig {
     pub idempotent: bool,
     /// The `manual` key: whether users may run the action on demand.
     pub by_hand: bool,
+    /// Whether the node runs the action by itself when its service has crashed or hangs.
+    pub repair: bool,
 }
 
 /// An operation on a local service.
@@ -77,6 +79,9 @@ pub struct RawAction {
     pub idempotent: bool,
     /// Allow `ha-cli run` for this `command`. Default: `false`.
     pub manual: Option<bool>,
+    /// Let this node start `service` after a crash, and run the action when one of its `ports`
+    /// hangs. Default: `false`.
+    pub repair: Option<Spanned<bool>>,
 }
 
 pub(crate) fn parse_all(checker: &mut Checker<'_>, raw: &[RawAction]) -> Vec<ActionConfig> {
@@ -139,7 +144,24 @@ fn parse(checker: &mut Checker<'_>, raw: &RawAction) -> ActionConfig {
         timeout: checker.positive("action.timeout", raw.timeout.as_ref(), default),
         idempotent: raw.idempotent,
         by_hand: raw.manual.unwrap_or(raw.service.is_some()),
+        repair: parse_repair(checker, raw),
     }
+}
+
+fn parse_repair(checker: &mut Checker<'_>, raw: &RawAction) -> bool {
+    let Some(repair) = raw.repair.as_ref().filter(|repair| *repair.get_ref()) else {
+        return false;
+    };
+    if raw.service.is_none() && raw.ports.is_none() {
+        let remedy = "add the `ports` of the program that `command` restarts";
+        checker.problem(
+            repair.span().start,
+            "action.repair",
+            "nothing to watch",
+            remedy,
+        );
+    }
+    true
 }
 
 fn parse_ports(checker: &mut Checker<'_>, raw: &RawAction) -> Vec<u16> {
@@ -148,7 +170,7 @@ fn parse_ports(checker: &mut Checker<'_>, raw: &RawAction) -> Vec<u16> {
         return Vec::new();
     };
     let at = listed.span().start;
-    if raw.service.is_none() {
+    if raw.service.is_none() && raw.repair.is_none() {
         let remedy = "name the `service` that listens on them, or remove `ports`";
         checker.problem(at, KEY, "`ports` without `service`", remedy);
     }
@@ -214,9 +236,13 @@ fn parse_program(checker: &mut Checker<'_>, raw: &RawAction) -> Vec<String> {
     }
 }
 
-/// Generates `SERVICE:start`, `SERVICE:stop` and `SERVICE:restart` for a manual service action.
+/// Generates `SERVICE:start`, `SERVICE:stop` and `SERVICE:restart` for a manual or repairing action.
 fn service_actions(action: &ActionConfig) -> Vec<ActionConfig> {
-    let Some(service) = action.service.as_ref().filter(|_| action.by_hand) else {
+    let Some(service) = action
+        .service
+        .as_ref()
+        .filter(|_| action.by_hand || action.repair)
+    else {
         return Vec::new();
     };
     let verbs = ["start", "stop", "restart"].into_iter();
@@ -228,6 +254,7 @@ fn service_actions(action: &ActionConfig) -> Vec<ActionConfig> {
         }),
         service: None,
         ports: Vec::new(),
+        repair: false,
         ..action.clone()
     };
     verbs.map(one).collect()

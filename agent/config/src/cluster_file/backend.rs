@@ -64,7 +64,7 @@ pub struct RawBackend {
     /// This many consecutive failed client connections count as one failed check.
     pub observe: Option<Spanned<u32>>,
     /// New TCP connections avoid a server that accepts requests and answers none, while another
-    /// server answers. Otherwise such a server is only reported (`server-hung`). Default: `false`.
+    /// server answers. Otherwise such a server is only reported (`server-hung`). Default: `true`.
     pub avoid_hung: Option<bool>,
     /// For an application that chooses its own active server. While this many servers are up, those
     /// that answer their check with the wrong status, content or exit code are `passive`, and the

@@ -59,7 +59,7 @@ pub struct RawClusterTable {
     /// virtual IP. Set `"reset"` if the network cannot carry that. Default: `"finish"`.
     pub on_move: Option<Spanned<String>>,
     /// Starts a rebalancing when all machines are back in service and the sticky clients are spread
-    /// unevenly. Default: `false`.
+    /// unevenly. Default: `true`.
     pub auto_rebalance: Option<bool>,
     /// Connection history.
     pub history: Option<RawHistory>,
@@ -181,7 +181,7 @@ pub(crate) fn parse(
     let config = ClusterConfig {
         name,
         on_move,
-        auto_rebalance: raw.auto_rebalance.unwrap_or(false),
+        auto_rebalance: raw.auto_rebalance.unwrap_or(true),
         planned_timing: planned_timing.map(Box::new),
         on_quorum_loss,
         failback,

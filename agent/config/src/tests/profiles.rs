@@ -22,9 +22,7 @@ fn all_profiles_are_valid() {
                 profile.name,
                 backend.name
             );
-            // An application with one active server has no other that could answer.
-            let is_balanced = backend.expected_up == 0;
-            assert_eq!(backend.avoid_hung, is_balanced, "{}", profile.name);
+            assert!(backend.avoid_hung, "{}", profile.name);
             assert!(backend.persistence.is_some(), "{}", profile.name);
         }
     }

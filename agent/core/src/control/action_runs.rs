@@ -16,14 +16,16 @@
 
 use crate::base::id::{Epoch, NodeId, ServerId};
 use crate::base::time::{Instant, Timestamp};
+use crate::control::repair::is_admitted;
 use crate::model::{Trigger, TriggerCondition};
 use crate::state::Facts;
 use crate::state::incidents::{
-    ActionOffer, INCIDENTS_MAX, Incident, IncidentCommand, IncidentState, ObservedHealth,
-    RunOutcome, RunResult, RunTicket, START_TIMEOUT, is_expired_manual_run, is_known, is_over,
-    observed_health_at, one_line, when,
+    ActionOffer, INCIDENTS_MAX, Incident, IncidentCause, IncidentCommand, IncidentState,
+    ObservedHealth, RunOutcome, RunResult, RunTicket, START_TIMEOUT, is_expired_manual_run,
+    is_known, is_over, observed_health_at, one_line, when,
 };
 use crate::state::placement::{self, Placement};
+use crate::state::repairs::Repair;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -36,6 +38,9 @@ pub struct ActionReport {
     pub offers: BTreeMap<String, ActionOffer>,
     /// Its turns by incident number. The result is `None` while the action runs.
     pub turns: BTreeMap<u64, (u32, Option<RunResult>)>,
+    /// The steps that it requests for the repair of its services.
+    #[serde(skip)]
+    pub requests: Vec<IncidentCommand>,
 }
 
 /// Describes a server's health as triggers see it.
@@ -51,6 +56,7 @@ impl ActionReport {
     /// Truncates a report from an untrusted sender to the size limits.
     #[must_use]
     pub fn bounded(mut self) -> Self {
+        self.requests.truncate(INCIDENTS_MAX);
         while self.offers.len() > INCIDENTS_MAX {
             self.offers.pop_last();
         }
@@ -108,6 +114,16 @@ pub fn decide<'a>(
         steps.extend(step);
     }
     steps.extend(due(facts, now, epoch));
+    for &node in facts.members.keys() {
+        let requests = reported(node)
+            .into_iter()
+            .flat_map(|report| &report.requests);
+        steps.extend(
+            requests
+                .filter(|step| is_admitted(facts, node, step, now))
+                .cloned(),
+        );
+    }
     steps
 }
 
@@ -172,7 +188,20 @@ fn begin<'a>(
     if now < incident.since + backoff(incident.tries) {
         return None;
     }
-    let runners = runners(facts, when, incident.action(facts)?, reported);
+    let mut runners = runners(facts, when, incident.action(facts)?, reported);
+    if let Some((node, place)) = failed_server(facts, when, &incident.cause)
+        && runners.iter().any(|(.., offer)| offer.is_service)
+    {
+        // On any other node, and after the server's return, the action would restart a healthy service.
+        runners.retain(|(id, ..)| *id == node);
+        let is_for_fault = incident.cause.event == "server-down" && !incident.undo;
+        match observed_health_at(facts, place) {
+            _ if !is_for_fault => {}
+            ObservedHealth::Up => return Some(IncidentCommand::Forget { number }),
+            ObservedHealth::Down(_) if !facts.is_restarting(node) => {}
+            ObservedHealth::Down(_) | ObservedHealth::Between => return None,
+        }
+    }
     // After a failure, try the next node.
     let turn = (incident.tries as usize).checked_rem(runners.len())?;
     let (node, ticket, offer) = runners[turn];
@@ -182,6 +211,25 @@ fn begin<'a>(
         ticket,
         offer,
     })
+}
+
+/// The incident's server with its node, unless the trigger's label selects other nodes.
+fn failed_server<'a>(
+    facts: &'a Facts,
+    when: &Trigger,
+    cause: &IncidentCause,
+) -> Option<(NodeId, Placement<'a>)> {
+    let (backend, server) = cause.name.split_once('/')?;
+    let place = placement::of(facts, facts.server_id(backend, server)?)?;
+    let mut members = facts.members.keys().copied();
+    let node = members.find(|node| facts.hosts(*node, &place) && has_label(facts, when, *node))?;
+    Some((node, place))
+}
+
+fn has_label(facts: &Facts, when: &Trigger, node: NodeId) -> bool {
+    let own = facts.node_labels.get(&node);
+    let label = when.label.as_ref();
+    label.is_none_or(|label| own.is_some_and(|own| own.labels.contains(label)))
 }
 
 /// Backoff before the next attempt: 1 s, 2 s, 4 s, ...
@@ -200,12 +248,10 @@ pub fn runners<'a>(
     action: &str,
     reported: impl Fn(NodeId) -> Option<&'a ActionReport>,
 ) -> Vec<(NodeId, RunTicket, ActionOffer)> {
-    let has_label = |node: &NodeId| {
-        let of = facts.node_labels.get(node);
-        let has = |label| of.is_some_and(|of| of.labels.contains(label));
-        when.label.as_ref().is_none_or(has)
-    };
-    let members = facts.members.values().filter(|m| has_label(&m.id));
+    let members = facts
+        .members
+        .values()
+        .filter(|m| has_label(facts, when, m.id));
     let mut able: Vec<_> = members
         .filter_map(|m| {
             let reported = reported(m.id)?;
@@ -274,7 +320,9 @@ pub struct ActionRun {
     /// The action's name in `agent.toml`.
     pub action: String,
     pub variables: Vec<(&'static str, String)>,
+    /// A user has requested it.
     pub manual: bool,
+    pub repair: Option<Repair>,
 }
 
 impl ActionRunner {
@@ -313,7 +361,8 @@ impl ActionRunner {
                         turn: turn.number,
                         action: action.to_owned(),
                         variables: variables(facts, *number, incident),
-                        manual: incident.manual.is_some(),
+                        manual: incident.is_requested_by_user(),
+                        repair: incident.repair.clone(),
                     };
                     (None, Some(run))
                 }
@@ -350,6 +399,7 @@ impl ActionRunner {
             ticket: RunTicket { life, age },
             offers,
             turns: self.turns.clone(),
+            requests: Vec::new(),
         }
     }
 

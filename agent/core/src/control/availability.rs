@@ -10,9 +10,9 @@
 
 use crate::base::id::ServerId;
 use crate::base::time::Instant;
-use crate::model::Protocol;
+use crate::model::{PortRange, Protocol};
 use crate::routing::view::{BackendView, ClientKind, FrontendView, Routes, ServerView};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::sync::Arc;
@@ -33,6 +33,8 @@ pub struct Serving {
     /// From the end of the previous VIP owner until this node had its first results.
     pub(super) vacancy: Range<Instant>,
     pub(super) servers: Arc<BTreeMap<ServerId, ServerRecord>>,
+    /// The ports of the services that have answered a request, so that a hang would show.
+    pub(super) judged: Arc<BTreeSet<SocketAddr>>,
     /// Since when this node has answered for the virtual IPs although their check fails.
     pub(super) application_fails_since: Option<Instant>,
     /// This node has a fault that keeps it from serving any VIP, and no handover ends that.
@@ -129,19 +131,54 @@ impl Serving {
     ) -> BTreeMap<(ServerId, u16), Range<Instant>> {
         let mut found = BTreeMap::new();
         let listeners = &frontend.spec.listeners;
+        let mut unserved = BTreeMap::new();
         for (backend, server) in servers_behind(routes, frontend) {
             for (&port, mark) in self.marks(server.id) {
                 let is_used = server.port == Some(port)
                     || listeners.iter().any(|l| l.contains(Protocol::Tcp, port));
                 if is_used
                     && gets_clients(backend, server)
-                    && let Some(since) = self.unserved_since(routes, frontend, Need::Reply(port))
+                    && let Some(since) = *unserved
+                        .entry(port)
+                        .or_insert_with(|| self.unserved_since(routes, frontend, Need::Reply(port)))
                 {
                     found.insert((server.id, port), since..mark.end);
                 }
             }
         }
         found
+    }
+
+    /// The TCP ports of a frontend on which a hang would not show.
+    pub fn unjudged_ports(&self, frontend: &FrontendView) -> Vec<PortRange> {
+        let judged = self.judged.iter();
+        let judged = judged.filter(|at| frontend.addresses.contains(&at.ip().to_canonical()));
+        let judged = BTreeSet::from_iter(judged.map(SocketAddr::port));
+        let mut rest = Vec::new();
+        for range in frontend
+            .spec
+            .listeners
+            .iter()
+            .filter(|l| l.protocol == Protocol::Tcp)
+        {
+            let mut first = u32::from(range.first);
+            let gaps = judged
+                .range(range.first..=range.last)
+                .copied()
+                .map(u32::from);
+            for gap in gaps.chain([u32::from(range.last) + 1]) {
+                if first < gap {
+                    let (first, last) = (first as u16, (gap - 1) as u16);
+                    rest.push(PortRange {
+                        first,
+                        last,
+                        ..*range
+                    });
+                }
+                first = gap + 1;
+            }
+        }
+        rest
     }
 
     /// A server's marked ports, with the time from the first unanswered request to the last.

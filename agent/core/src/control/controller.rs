@@ -180,7 +180,9 @@ impl Controller {
         match event {
             // These are at most evidence.
             Event::Tick | Event::ServerHeard { .. } | Event::DeadServers(_) => {}
-            Event::ClientConnect(_) | Event::Exchange(_) | Event::VipCheckFailing(_) => {}
+            Event::ClientConnect(_) | Event::VipCheckFailing(_) => {}
+            // Many hung servers cause many of these, and the next tick is soon enough.
+            Event::Exchange(_) => return actions,
             Event::SharedEvidence(_) | Event::Surveyed { .. } => {}
             Event::Raft(status) => self.on_raft(now, status, &mut actions),
             Event::Applied(facts) => self.on_applied(now, facts, &mut actions),

@@ -142,6 +142,10 @@ impl Emptying {
         self.reviewed_at = Some(now);
     }
 
+    pub fn sessions(&self) -> impl Iterator<Item = &Reviewed> {
+        self.sessions.values()
+    }
+
     /// The sessions that have not been idle since a wait began.
     pub fn remaining(&self, since: Instant) -> impl Iterator<Item = &Reviewed> {
         let sessions = self.sessions.values();

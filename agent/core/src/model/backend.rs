@@ -77,7 +77,7 @@ impl Default for Backend {
             retries: 3,
             redispatch: true,
             observe: None,
-            avoid_hung: false,
+            avoid_hung: true,
             expected_up: 0,
             servers: Vec::new(),
             send_proxy: SendProxy::default(),

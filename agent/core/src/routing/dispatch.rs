@@ -66,6 +66,8 @@ pub struct Dispatch {
     /// Hung servers that the current choice avoids, and the one that it tries.
     hung: Vec<ServerId>,
     trial: Option<ServerId>,
+    /// The client keeps failing on some of those, so any other server is a trial.
+    is_searching: bool,
     /// The server to retry.
     again: Option<ServerId>,
     retried: u32,
@@ -141,6 +143,7 @@ impl Dispatch {
             full: Vec::new(),
             hung: Vec::new(),
             trial: None,
+            is_searching: false,
             again: None,
             retried: 0,
             asked: None,
@@ -346,6 +349,9 @@ impl Dispatch {
             Pick::Nothing => return Step::GiveUp(self.failure_reason()),
         };
         self.trial.take_if(|id| *id != backend.servers[i].id);
+        if self.is_searching {
+            self.trial = Some(backend.servers[i].id);
+        }
         if self.trial.is_some() {
             // The binding follows only a reply.
             self.tie = Tie::Diverted;

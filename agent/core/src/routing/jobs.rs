@@ -174,10 +174,12 @@ pub fn is_local_poller(now: Instant, watched_since: Instant, meter: BulkMeter) -
 }
 
 /// Asks a node for the jobs that its proxy forwards to the sender's machine.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JobQuery {
     /// A younger session began after the machine had announced its shutdown.
     pub min_age: Duration,
+    /// The ports of a hung service, if the sender wants to restart that instead.
+    pub hung_ports: Option<std::collections::BTreeSet<u16>>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -14,17 +14,18 @@ use crate::routing::close::CloseReason;
 use crate::routing::connects::{PORTS_MAX, REPEAT_AFTER};
 use crate::routing::jobs::SessionEvidence;
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-/// A reply within this time is prompt, and a client that leaves sooner has not waited for one.
-pub const PROMPT: Duration = Duration::from_secs(2);
-pub const UNANSWERED_AFTER: Duration = Duration::from_secs(15);
+/// A client that closes sooner has not waited for a reply, or may still be reading.
+const PATIENCE_MIN: Duration = Duration::from_secs(2);
+/// Longer than a slow report or an ordinary long poll.
+pub const OVERDUE_AFTER: Duration = Duration::from_secs(60);
 /// Raw printing has no replies of its own. A printer that sends its status stops when it lacks paper.
-pub(super) const RAW_PRINTING: RangeInclusive<u16> = 9100..=9102;
-/// Limits the reported failures of a port within [`REPEAT_AFTER`].
-const FAILURES_MAX: usize = 16;
+pub(crate) const RAW_PRINTING: RangeInclusive<u16> = 9100..=9102;
+/// Limits the reports of one kind for each port within [`REPEAT_AFTER`].
+const REPORTS_MAX: usize = 4;
 
 /// Whether the replies on a frontend's TCP port are watched. A wide range would need too much memory.
 pub(super) fn is_watched(frontend: &Frontend, port: u16) -> bool {
@@ -36,177 +37,122 @@ pub(super) fn is_watched(frontend: &Frontend, port: u16) -> bool {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    Prompt,
-    /// The first reply took longer than [`PROMPT`].
-    Slow,
-    /// The client has waited for longer than [`UNANSWERED_AFTER`], and has then got its reply.
-    LongPoll,
-    /// The server has sent bytes that say nothing about its speed.
-    Bytes,
-    /// Both sides have closed, so the protocol needs no reply.
-    OneWay,
-    /// The request was sent this long ago.
-    Unanswered(Duration),
+    Answered,
+    /// The request has ended without a byte.
+    Failed,
+    /// Its client still waits after [`OVERDUE_AFTER`].
+    Overdue,
+    /// An overdue request has got its reply after all.
+    AnsweredLate,
 }
 
 /// Follows one server connection until its first reply.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum ReplyWatch {
-    #[default]
-    Waiting,
+pub struct ReplyWatch {
     /// The client has closed its side with the request, and may still be reading.
-    Sent,
-    Slow {
-        may_give_up: bool,
-    },
-    /// The request counts as unanswered, and its client still waits.
-    Overdue,
-    Ended,
+    has_closed_early: bool,
+    is_overdue: bool,
+    has_ended: bool,
 }
 
 impl ReplyWatch {
+    pub const fn has_ended(&self) -> bool {
+        self.has_ended
+    }
+
     /// Call about once a second from the request until the watch has ended.
     pub fn review(&mut self, seen: &SessionEvidence) -> Option<Outcome> {
-        let waited = seen.unanswered_for?;
+        let waited = seen.unanswered_for.filter(|_| !self.has_ended)?;
+        self.has_closed_early |= seen.has_client_closed && waited < PATIENCE_MIN;
+        let has_given_up = seen.has_client_closed && !self.has_closed_early;
         // The FIN of a client that has just given up may still be in flight.
-        let is_closing = seen.has_client_closed && *self != Self::Sent;
-        let is_unacknowledged = waited >= PROMPT && seen.held_bytes > 0 && !is_closing;
+        let is_unacknowledged = waited >= PATIENCE_MIN && seen.held_bytes > 0 && !has_given_up;
         // A document may take long to convert, and a machine that acknowledges nothing is silent.
-        let is_exempt = seen.is_bulk_upload || is_unacknowledged;
-        let may_give_up = match *self {
-            Self::Ended => return None,
-            Self::Overdue if !seen.has_client_closed => return None,
-            Self::Waiting if !is_exempt => true,
-            Self::Sent if !is_exempt => false,
-            Self::Slow { may_give_up } if !is_exempt => may_give_up,
-            _ => {
-                *self = Self::Ended;
-                return None;
-            }
-        };
-        if waited < PROMPT {
-            if seen.has_client_closed {
-                *self = Self::Sent;
-            }
+        if seen.is_bulk_upload || is_unacknowledged {
+            self.has_ended = true;
             return None;
         }
-        if may_give_up && seen.has_client_closed {
-            *self = Self::Ended;
-        } else if waited >= UNANSWERED_AFTER {
-            *self = Self::Overdue;
-        } else {
-            *self = Self::Slow { may_give_up };
-            return None;
+        if has_given_up {
+            self.has_ended = true;
+            return Some(Outcome::Failed);
         }
-        Some(Outcome::Unanswered(waited))
+        let is_news = waited >= OVERDUE_AFTER && !self.is_overdue;
+        self.is_overdue |= is_news;
+        is_news.then_some(Outcome::Overdue)
     }
 
-    pub const fn on_reply(&mut self) -> Outcome {
-        match std::mem::replace(self, Self::Ended) {
-            Self::Waiting | Self::Sent => Outcome::Prompt,
-            Self::Slow { .. } => Outcome::Slow,
-            Self::Overdue => Outcome::LongPoll,
-            Self::Ended => Outcome::Bytes,
-        }
-    }
-
-    pub fn on_end(&mut self, reason: CloseReason, seen: &SessionEvidence) -> Option<Outcome> {
-        if matches!(
-            std::mem::replace(self, Self::Ended),
-            Self::Overdue | Self::Ended
+    /// A reply that comes after its client has given up proves nothing.
+    pub const fn on_reply(&mut self) -> Option<Outcome> {
+        match (
+            std::mem::replace(&mut self.has_ended, true),
+            self.is_overdue,
         ) {
-            return None;
+            (true, _) => None,
+            (false, true) => Some(Outcome::AnsweredLate),
+            (false, false) => Some(Outcome::Answered),
         }
-        let waited = seen.unanswered_for?;
-        let is_unanswered = match reason {
-            CloseReason::Finished => return Some(Outcome::OneWay),
+    }
+
+    /// [`CloseReason::Finished`] stands for the server's orderly close.
+    pub fn on_end(&mut self, reason: CloseReason, seen: &SessionEvidence) -> Option<Outcome> {
+        let was_open = !std::mem::replace(&mut self.has_ended, true);
+        let waited = seen.unanswered_for.filter(|_| was_open)?;
+        let has_waited = waited >= PATIENCE_MIN;
+        let has_failed = match reason {
             CloseReason::ServerAbort => true,
+            // A client that closes with its message expects no reply.
+            CloseReason::Finished => {
+                !self.has_closed_early && (has_waited || !seen.has_client_closed)
+            }
             CloseReason::ClientAbort
             | CloseReason::ClientGone
             | CloseReason::ClientTimeout
-            | CloseReason::ServerTimeout => waited >= PROMPT && seen.held_bytes == 0,
+            | CloseReason::ServerTimeout => has_waited && seen.held_bytes == 0,
             _ => false,
         };
-        (is_unanswered && !seen.is_bulk_upload).then_some(Outcome::Unanswered(waited))
+        (has_failed && !seen.is_bulk_upload).then_some(Outcome::Failed)
     }
 }
 
-/// One session's outcome, with what the filter has held back on that port.
+/// What has become of one session's first request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Exchange {
     pub server: ServerId,
     /// The server's port.
     pub port: u16,
+    /// The address to which the client has connected.
+    pub local: SocketAddr,
     pub client: IpAddr,
     pub outcome: Outcome,
-    /// The prompt replies since the port's last report.
-    pub prompt: u32,
-    /// When the port last sent a byte to anyone.
-    pub replied_at: Instant,
+    /// When a failed request was sent, or the connection of a reply was opened.
+    pub began: Instant,
 }
 
-/// The recent outcomes of one server's ports.
+/// Passes on a sample of one server's exchanges.
 #[derive(Debug, Default)]
-pub struct ReplyFilter(BTreeMap<u16, Port>);
+pub struct ReplyFilter(BTreeMap<u16, Window>);
 
+/// One port's reports within [`REPEAT_AFTER`], each with whether it was a trial.
 #[derive(Debug, Default)]
-struct Port {
-    prompt: u32,
-    replied_at: Instant,
-    next_reply_at: Instant,
-    /// The clients whose last report was no prompt reply, with its time. The oldest comes first.
-    failed: Vec<(IpAddr, Instant)>,
+struct Window {
+    until: Instant,
+    reports: Vec<(IpAddr, (Outcome, bool))>,
 }
 
 impl ReplyFilter {
-    /// Records an outcome, and returns the report if one is due.
-    pub fn admit(
-        &mut self,
-        now: Instant,
-        (server, port): (ServerId, u16),
-        client: IpAddr,
-        outcome: Outcome,
-    ) -> Option<Exchange> {
-        let known = self.0.entry(port).or_default();
-        known.record(now, client, outcome).then(|| Exchange {
-            server,
-            port,
-            client,
-            outcome,
-            prompt: std::mem::take(&mut known.prompt),
-            replied_at: known.replied_at,
-        })
-    }
-}
-
-impl Port {
-    fn record(&mut self, now: Instant, client: IpAddr, outcome: Outcome) -> bool {
-        let earlier = self.failed.iter().position(|(other, _)| *other == client);
-        let is_full = self.failed.len() == FAILURES_MAX;
-        // A report replaces the client's last one or the oldest, but only once that has aged.
-        let replaced = earlier.or(is_full.then_some(0));
-        let has_room = replaced.is_none_or(|i| now >= self.failed[i].1 + REPEAT_AFTER);
-        let is_failure = !matches!(outcome, Outcome::Prompt | Outcome::Bytes);
-        let is_recovery = outcome == Outcome::Prompt && earlier.is_some();
-        let is_news = has_room && (is_failure || is_recovery);
-        if is_news {
-            if let Some(i) = replaced {
-                self.failed.remove(i);
-            }
-            self.failed.extend(is_failure.then_some((client, now)));
-            // The next reply may clear a mark, so it must not wait.
-            self.next_reply_at = now;
+    /// Whether the controller should hear of the exchange. Trials have their own limit, so that the
+    /// clients of a busy server do not hide them.
+    pub fn admits(&mut self, now: Instant, seen: &Exchange, is_trial: bool) -> bool {
+        let window = self.0.entry(seen.port).or_default();
+        if now >= window.until {
+            window.until = now + REPEAT_AFTER;
+            window.reports.clear();
         }
-        if matches!(outcome, Outcome::OneWay | Outcome::Unanswered(_)) {
-            return is_news;
-        }
-        self.replied_at = now;
-        self.prompt += u32::from(outcome == Outcome::Prompt);
-        let is_due = now >= self.next_reply_at;
-        if is_due {
-            self.next_reply_at = now + REPEAT_AFTER;
-        }
-        is_due
+        let report = (seen.client, (seen.outcome, is_trial));
+        let alike = window.reports.iter().filter(|(_, kind)| *kind == report.1);
+        let is_news = alike.count() < REPORTS_MAX && !window.reports.contains(&report);
+        window.reports.extend(is_news.then_some(report));
+        is_news
     }
 }
 

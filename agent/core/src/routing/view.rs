@@ -127,6 +127,8 @@ pub struct ServerView {
     /// Its ports that have been closed for so long that a sticky client does not retry them.
     pub overdue_ports: BTreeSet<u16>,
     pub hang: Option<Hang>,
+    /// The clients that keep failing on one of its ports.
+    pub shunned_by: BTreeSet<(u16, IpAddr)>,
     /// Its machine has been silent for longer than a freeze, so its TCP sessions are judged.
     pub dead: bool,
     /// Its machine is shutting down, and other servers take its clients.
@@ -570,6 +572,7 @@ pub(crate) fn backend_view(facts: &Facts, b: &Backend, overlay: &Overlay) -> Bac
                 liveness,
                 overdue_ports: found.overdue_ports.get(&id).cloned().unwrap_or_default(),
                 hang: found.hangs.get(&id).cloned(),
+                shunned_by: found.shunned_by.get(&id).cloned().unwrap_or_default(),
                 dead: found.dead.contains(&id),
                 restarting: found.restarting.contains(&id) && facts.routes_each_client(b),
                 cut,

@@ -9,6 +9,7 @@ use crate::state::command::{AdminChange, AdminTarget, CommandResult, Outcome, Re
 use crate::state::events::EventKind;
 use crate::state::events::filter::classify;
 use crate::state::placement::{self, Placement};
+use crate::state::repairs::{ATTEMPTS_WINDOW, Repair};
 use crate::state::stored_text;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -58,6 +59,9 @@ pub struct Incident {
     /// The name of the trigger. Empty for a manual run.
     pub when: String,
     pub manual: Option<ManualRun>,
+    /// Set if the node has requested the manual run itself.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub repair: Option<Repair>,
     pub cause: IncidentCause,
     /// The next or last run is the undo action, because the server has recovered.
     pub undo: bool,
@@ -75,7 +79,7 @@ pub struct Incident {
     pub result: String,
 }
 
-/// An action that a user requested on one node. It is never retried on any node.
+/// An action that was requested for one node. It is never retried on any node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct ManualRun {
     pub node: NodeId,
@@ -86,7 +90,7 @@ pub struct ManualRun {
 /// The cause of an incident, as recorded at the time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct IncidentCause {
-    /// One of [`TRIGGER_EVENTS`], or [`MANUAL_EVENT`].
+    /// One of [`TRIGGER_EVENTS`], [`MANUAL_EVENT`], or the fault of a repair.
     pub event: String,
     /// The subject: a server as `backend/server`, a backend or a node.
     pub name: String,
@@ -161,6 +165,9 @@ pub struct ActionOffer {
     pub idempotent: bool,
     /// The action ends within this time.
     pub timeout: Duration,
+    /// It starts, stops or restarts a service of its node.
+    #[serde(skip)]
+    pub is_service: bool,
 }
 
 /// How a turn ended.
@@ -216,6 +223,8 @@ pub enum IncidentCommand {
         /// drain by the owner of this maintenance lock would be. `None` skips that check.
         interrupts: Option<String>,
     },
+    /// A node requests the repair of its own service.
+    Repair { run: ManualRun, repair: Repair },
 }
 
 impl Incident {
@@ -230,6 +239,10 @@ impl Incident {
         } else {
             Some(&when.action)
         }
+    }
+
+    pub const fn is_requested_by_user(&self) -> bool {
+        self.manual.is_some() && self.repair.is_none()
     }
 
     /// Whether this is a manual run that has ended.
@@ -318,7 +331,13 @@ pub(crate) fn is_over(facts: &Facts, incident: &Incident) -> bool {
 
 /// Whether this is a manual run whose result has been retained for long enough.
 pub(crate) fn is_expired_manual_run(incident: &Incident, now: Timestamp) -> bool {
-    incident.is_manual_and_over() && now >= incident.since + MANUAL_RETENTION
+    let retention = match incident.repair {
+        Some(_) => ATTEMPTS_WINDOW,
+        None => MANUAL_RETENTION,
+    };
+    incident.is_manual_and_over()
+        && !incident.is_abandoned_repair()
+        && now >= incident.since + retention
 }
 
 /// Whether this outage already has an incident. One from an earlier outage that awaits a user does
@@ -358,6 +377,7 @@ impl Facts {
             IncidentCommand::Run { manual, interrupts } => {
                 return self.open_manual(manual, interrupts.as_deref(), at, by);
             }
+            IncidentCommand::Repair { run, repair } => return self.open_repair(run, repair, at),
             IncidentCommand::Begin { number, .. }
             | IncidentCommand::End { number, .. }
             | IncidentCommand::Over { number }
@@ -369,7 +389,9 @@ impl Facts {
         let mut incident = known.cloned().ok_or(Rejection::IncidentUnknown(number))?;
         let stepped = self.step(number, &mut incident, order, at);
         let (stays, text) = stepped.ok_or(Rejection::IncidentMoved(number))?;
-        if !text.is_empty() {
+        if incident.repair.is_some() && matches!(order, IncidentCommand::End { .. }) {
+            self.note_repair(number, incident.repair_report(), at);
+        } else if !text.is_empty() && (incident.repair.is_none() || !by.is_empty()) {
             // The user who requested a manual run is already waiting for its result.
             let failed = incident.stands.needs_user() && incident.manual.is_none();
             let kind = if failed { KIND_FAILED } else { KIND };
@@ -433,7 +455,9 @@ impl Facts {
                 let stays = (stands != IncidentState::Done || lasts) && configured.is_some();
                 Some((stays || is_manual, text))
             }
-            (IncidentCommand::Over { .. }, _) if is_expired_manual_run(i, at) => {
+            (IncidentCommand::Over { .. }, _)
+                if is_expired_manual_run(i, at) || i.is_abandoned_repair() =>
+            {
                 Some((false, String::new()))
             }
             (
@@ -560,9 +584,7 @@ impl Facts {
         by: &str,
     ) -> CommandResult {
         let node = manual.node;
-        let member = self.members.get(&node);
-        let name = member.map(|m| m.name.clone());
-        let name = name.ok_or_else(|| Rejection::NodeUnknown(node.to_string()))?;
+        let name = self.member_name(node)?;
         if let Some(lock) = interrupts {
             let out = AdminChange {
                 state: AdminState::Maintenance,
@@ -573,9 +595,26 @@ impl Facts {
             self.clone().set_admin(&target, &out, false, at, by)?;
         }
         let text = stored_text::RUN_REQUESTED.fill(&[&manual.action, &name]);
+        let number = self.open_run(manual, MANUAL_EVENT, at)?;
+        self.note((number, ""), KIND, &text, at, by);
+        Ok(Outcome::Incident(number))
+    }
+
+    fn member_name(&self, node: NodeId) -> Result<String, Rejection> {
+        let name = self.members.get(&node).map(|member| member.name.clone());
+        name.ok_or_else(|| Rejection::NodeUnknown(node.to_string()))
+    }
+
+    /// Opens an incident for a run on one node, and returns its number.
+    pub(super) fn open_run(
+        &mut self,
+        manual: &ManualRun,
+        event: &str,
+        at: Timestamp,
+    ) -> Result<u64, Rejection> {
         let cause = IncidentCause {
-            event: MANUAL_EVENT.to_owned(),
-            name,
+            event: event.to_owned(),
+            name: self.member_name(manual.node)?,
             server: None,
             at,
             epoch: self.owner.as_ref().map_or(Epoch::default(), |h| h.epoch),
@@ -589,8 +628,7 @@ impl Facts {
         if let Some(incident) = incidents.open.get_mut(&number) {
             incident.manual = Some(manual.clone());
         }
-        self.note((number, ""), KIND, &text, at, by);
-        Ok(Outcome::Incident(number))
+        Ok(number)
     }
 
     /// Opens an incident, and returns false if the table is full. A finished manual run is evicted
@@ -608,6 +646,7 @@ impl Facts {
         let incident = Incident {
             when: when.to_owned(),
             manual: None,
+            repair: None,
             cause,
             undo: false,
             stands: IncidentState::Waits,

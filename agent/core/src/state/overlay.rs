@@ -5,6 +5,8 @@ use crate::base::time::Instant;
 use crate::model::{Backend, Balance};
 use crate::state::{Facts, placement};
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
 
 /// What one node knows in addition to the replicated state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -44,6 +46,8 @@ pub struct Findings {
     /// [`Overlay::failing`] while there are such servers. Only then does it affect the routes.
     pub failing_beside_restart: BTreeSet<ServerId>,
     pub hangs: BTreeMap<ServerId, Hang>,
+    /// The clients that keep failing on a server's port, and should try another server.
+    pub shunned_by: BTreeMap<ServerId, BTreeSet<(u16, IpAddr)>>,
 }
 
 /// A server accepts requests and answers none.
@@ -51,6 +55,8 @@ pub struct Findings {
 pub struct Hang {
     /// The server's marked ports.
     pub ports: BTreeSet<u16>,
+    /// Clients that fail elsewhere too. Their trial would fail on a repaired server.
+    pub failing_clients: Arc<BTreeSet<IpAddr>>,
     /// The server cannot stand in for another. That needs `avoid_hung`, and a server without a
     /// mark, because a hang of all servers must not block their repair.
     pub is_enforced: bool,

@@ -6,7 +6,7 @@ use crate::form::Codec;
 use ha_core::base::id::ServerId;
 use ha_core::control::controller::{Part, SharedEvidence, SharedServer};
 use ha_core::state::overlay::Liveness;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 structs! {
@@ -22,6 +22,7 @@ structs! {
         unserved_for: Option<Duration>,
         hangs: BTreeMap<u16, (Duration, Duration)>,
         is_avoided: bool,
+        confirmed_ports: BTreeSet<u16>,
         liveness: Liveness,
     }
 }

@@ -11,6 +11,7 @@ use ha_core::state::incidents::{
     ActionOffer, Incident, IncidentCause, IncidentCommand, IncidentState, Incidents, ManualRun,
     RunGrant, RunOutcome, RunResult, RunTicket,
 };
+use ha_core::state::repairs::{Repair, ServiceFault};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -35,17 +36,20 @@ structs! {
         tries: u32,
         touched: bool,
         result: String,
+        [7] repair: Option<Repair>,
     }
+    Repair { service: String, fault: ServiceFault }
     ManualRun { node: NodeId, action: String }
     IncidentCause { event: String, name: String, server: Option<ServerId>, at: Timestamp, epoch: Epoch }
     RunGrant { number: u32, node: NodeId, ticket: RunTicket, idempotent: bool, until: Timestamp }
     RunTicket { life: u64, age: u64 }
-    ActionOffer { idempotent: bool, timeout: Duration }
+    ActionOffer { idempotent: bool, timeout: Duration, [7] is_service: bool = false }
     RunResult { how: RunOutcome, text: String }
     ActionReport {
         ticket: RunTicket,
         offers: BTreeMap<String, ActionOffer>,
         turns: BTreeMap<u64, (u32, Option<RunResult>)>,
+        [7] requests: Vec<IncidentCommand> = Vec::new(),
     }
 }
 
@@ -55,6 +59,7 @@ enums! {
         1 => Events(words: Vec<String>),
     }
     IncidentState { 0 => Waits, 1 => Runs, 2 => Done, 3 => Failed, 4 => Unknown, 5 => Dropped }
+    ServiceFault { 0 => Crashed, 1 => Hung }
     RunOutcome { 0 => Done, 1 => Failed, 2 => NotBegun, 3 => Lost }
     IncidentCommand {
         0 => Open { when: String, server: ServerId },
@@ -65,5 +70,6 @@ enums! {
         5 => Retry { number: u64 },
         6 => Forget { number: u64 },
         7 => Run { manual: ManualRun, interrupts: Option<String> },
+        [7] 8 => Repair { run: ManualRun, repair: Repair },
     }
 }

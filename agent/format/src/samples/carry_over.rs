@@ -20,7 +20,14 @@ pub(super) fn lists(samples: &mut Samples) -> Result<(), RecordError> {
     }
     if samples.at.0 >= 6 {
         let min_age = Duration::from_secs(3);
-        samples.record("job-query", "shutdown", JobQuery { min_age })?;
+        samples.record(
+            "job-query",
+            "shutdown",
+            JobQuery {
+                min_age,
+                hung_ports: None,
+            },
+        )?;
         let stalled = u64::from(samples.at.0 >= 7);
         samples.record("job-count", "two", JobCount { jobs: 2, stalled })?;
     }
@@ -105,6 +112,7 @@ fn shared_evidence() -> SharedEvidence {
         unserved_for: Some(age),
         hangs: [(9100, (age * 2, age))].into(),
         is_avoided: true,
+        confirmed_ports: [9100].into(),
         liveness: Liveness::Heard,
     };
     let mut servers = BTreeMap::from([(ServerId(1), failing)]);

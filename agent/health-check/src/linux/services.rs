@@ -19,6 +19,7 @@ use zbus::{Connection, MatchRule, MessageStream, OwnedObjectPath, OwnedVariant};
 
 const SYSTEMD: &str = "org.freedesktop.systemd1";
 const UNIT: &str = "org.freedesktop.systemd1.Unit";
+const SERVICE: &str = "org.freedesktop.systemd1.Service";
 const MANAGER: &str = "org.freedesktop.systemd1.Manager";
 const MANAGER_PATH: &str = "/org/freedesktop/systemd1";
 const PROPERTIES: &str = "org.freedesktop.DBus.Properties";
@@ -144,6 +145,29 @@ impl Services {
         }
     }
 
+    /// Whether a unit has failed although nobody has stopped it.
+    pub(crate) async fn has_crashed(&self, name: &str) -> bool {
+        self.last_end(name).await.is_ok_and(|end| end.is_crash())
+    }
+
+    async fn last_end(&self, name: &str) -> zbus::Result<End> {
+        let bus = self.bus().await?;
+        let path = load_unit(&bus, &unit(name)).await?;
+        Ok(End {
+            result: value(&bus, &path, SERVICE, "Result").await?.try_into()?,
+            status: value(&bus, &path, SERVICE, "ExecMainStatus")
+                .await?
+                .try_into()?,
+            exited_at: value(&bus, &path, SERVICE, "ExecMainExitTimestampMonotonic")
+                .await?
+                .try_into()?,
+            left_active_at: value(&bus, &path, UNIT, "ActiveExitTimestampMonotonic")
+                .await?
+                .try_into()?,
+            state: property(&bus, &path, "ActiveState").await?,
+        })
+    }
+
     /// Waits until a cached unit changes.
     pub(crate) async fn changed(&self) {
         self.known.news.notified().await;
@@ -153,16 +177,7 @@ impl Services {
         let bus = self.bus().await?;
         let unit = unit(name);
         let generation = self.known.units().changes;
-        let loaded = bus
-            .call_method(
-                Some(SYSTEMD),
-                MANAGER_PATH,
-                Some(MANAGER),
-                "LoadUnit",
-                &unit,
-            )
-            .await?;
-        let path: OwnedObjectPath = loaded.body().deserialize()?;
+        let path = load_unit(&bus, &unit).await?;
         let load = property(&bus, &path, "LoadState").await?;
         let active = property(&bus, &path, "ActiveState").await?;
         let sub = property(&bus, &path, "SubState").await?;
@@ -255,12 +270,60 @@ fn unit(name: &str) -> String {
     }
 }
 
+async fn load_unit(bus: &Connection, unit: &str) -> zbus::Result<OwnedObjectPath> {
+    let call = bus.call_method(
+        Some(SYSTEMD),
+        MANAGER_PATH,
+        Some(MANAGER),
+        "LoadUnit",
+        &unit,
+    );
+    call.await?.body().deserialize()
+}
+
 async fn property(bus: &Connection, unit: &OwnedObjectPath, name: &str) -> zbus::Result<String> {
+    value(bus, unit, UNIT, name).await?.try_into()
+}
+
+async fn value(
+    bus: &Connection,
+    unit: &OwnedObjectPath,
+    interface: &str,
+    name: &str,
+) -> zbus::Result<OwnedVariant> {
     let reply = bus
-        .call_method(Some(SYSTEMD), unit, Some(PROPERTIES), "Get", &(UNIT, name))
+        .call_method(
+            Some(SYSTEMD),
+            unit,
+            Some(PROPERTIES),
+            "Get",
+            &(interface, name),
+        )
         .await?;
-    let value: OwnedVariant = reply.body().deserialize()?;
-    String::try_from(value)
+    reply.body().deserialize()
+}
+
+/// How a unit's last run has ended.
+struct End {
+    state: String,
+    result: String,
+    /// The exit code or the signal of the main process.
+    status: i32,
+    /// In microseconds. 0 if systemd does not know the main process.
+    exited_at: u64,
+    left_active_at: u64,
+}
+
+impl End {
+    /// A stop also leaves a unit failed, if its program exits with an error or has to be killed. But
+    /// the unit then leaves the active state before its program ends.
+    fn is_crash(&self) -> bool {
+        let has_exited_first = (1..=self.left_active_at).contains(&self.exited_at);
+        // Java and shells exit with 128 plus the number of SIGINT or SIGTERM, which somebody has sent.
+        let was_terminated = matches!(self.status, 130 | 143);
+        let was_killed_by_systemd = matches!(self.result.as_str(), "watchdog" | "oom-kill");
+        self.state == "failed" && (was_killed_by_systemd || (has_exited_first && !was_terminated))
+    }
 }
 
 fn evaluate(unit: &str, load: &str, active: &str, sub: &str) -> CheckResult {

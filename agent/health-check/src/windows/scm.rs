@@ -139,8 +139,11 @@ impl Service {
         Ok(names.collect())
     }
 
-    /// Blocks while the service runs and `is_wanted`. Returns whether the service has changed.
-    pub(super) fn wait_for_stop(self, is_wanted: impl Fn() -> bool) -> bool {
+    /// Blocks while the service runs and `is_wanted`. Returns its status after the first change.
+    pub(super) fn wait_for_stop(
+        self,
+        is_wanted: impl Fn() -> bool,
+    ) -> Option<SERVICE_STATUS_PROCESS> {
         // Windows fills the request's buffer before it calls this.
         unsafe extern "system" fn notified(_: *const c_void) {}
 
@@ -160,7 +163,7 @@ impl Service {
         if unsafe { NotifyServiceStatusChangeW(self.handle.0, changes, &raw mut request) }
             != ERROR_SUCCESS
         {
-            return false;
+            return None;
         }
         let mut changed = false;
         while !changed && is_wanted() {
@@ -170,7 +173,7 @@ impl Service {
         drop(self);
         // SAFETY: as above.
         unsafe { SleepEx(0, 1) };
-        changed
+        changed.then_some(request.ServiceStatus)
     }
 }
 

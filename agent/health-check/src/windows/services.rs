@@ -14,7 +14,10 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 use tokio::sync::{Notify, Semaphore};
-use windows_sys::Win32::System::Services::SERVICE_RUNNING;
+use windows_sys::Win32::Foundation::ERROR_PROCESS_ABORTED;
+use windows_sys::Win32::System::Services::{
+    SERVICE_RUNNING, SERVICE_STATUS_PROCESS, SERVICE_STOPPED,
+};
 
 /// Limits the threads that wait for an unresponsive Service Control Manager.
 static QUERIES: Semaphore = Semaphore::const_new(16);
@@ -28,6 +31,8 @@ pub(crate) struct Services(Arc<Watched>);
 #[derive(Default)]
 struct Watched {
     names: Mutex<BTreeSet<String>>,
+    /// Those whose process has ended while they were running, until they run again.
+    crashed: Mutex<BTreeSet<String>>,
     news: Notify,
 }
 
@@ -49,9 +54,21 @@ impl Services {
                 .with_text("the Service Control Manager did not respond"),
         };
         if result.passed() {
+            lock(&self.0.crashed).remove(name);
             self.watch(name);
         }
         result
+    }
+
+    /// Whether a service has crashed since its last probe that passed, and is still stopped.
+    pub(crate) async fn has_crashed(&self, name: &str) -> bool {
+        if !lock(&self.0.crashed).contains(name) {
+            return false;
+        }
+        let owned = name.to_owned();
+        let query = move || Service::open(&owned, 0).and_then(|service| service.status());
+        let status = threads::run("ha-service", &QUERIES, query).await;
+        matches!(status, Ok(Ok(status)) if is_aborted(&status))
     }
 
     /// Waits until a service that was running at its last probe stops, pauses or is deleted.
@@ -74,13 +91,22 @@ impl Services {
 
 fn watch(name: &str, watched: &Weak<Watched>) {
     let is_wanted = || watched.strong_count() > 0;
-    let changed = Service::open(name, 0).is_ok_and(|service| service.wait_for_stop(is_wanted));
+    let service = Service::open(name, 0).ok();
+    let change = service.and_then(|service| service.wait_for_stop(is_wanted));
     if let Some(watched) = watched.upgrade() {
+        // After a request to stop, the first change is to a pending state, however the process ends.
+        if change.as_ref().is_some_and(is_aborted) {
+            lock(&watched.crashed).insert(name.to_owned());
+        }
         watched.names().remove(name);
-        if changed {
+        if change.is_some() {
             watched.news.notify_one();
         }
     }
+}
+
+const fn is_aborted(status: &SERVICE_STATUS_PROCESS) -> bool {
+    status.dwCurrentState == SERVICE_STOPPED && status.dwWin32ExitCode == ERROR_PROCESS_ABORTED
 }
 
 fn query(name: &str) -> CheckResult {

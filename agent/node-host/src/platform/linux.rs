@@ -6,12 +6,14 @@ pub use ha_vip_kernel::platform::{
     cleanup as remove_addresses, remove_clientip_rules, remove_direct_rules, start as start_vips,
 };
 
+use ha_core::control::repair::LocalSocket;
 use ha_core::control::tickle::ClientConnection;
 use ha_core::model::PortRange;
 use ha_core::routing::jobs::LocalTraffic;
 use ha_vip_kernel::platform::DeadHostResponder;
 use ha_vip_kernel::{VipError, VipSettings};
 use socket2::SockRef;
+use std::collections::BTreeSet;
 use std::io;
 use std::mem::MaybeUninit;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -34,6 +36,20 @@ pub fn connections_to(
             (ClientConnection::new(c.local, c.client), Some(traffic))
         })
         .collect())
+}
+
+/// The TCP connections to these ports, on any address.
+pub fn sockets_on(ports: &[PortRange]) -> io::Result<Vec<LocalSocket>> {
+    let any = [(Ipv4Addr::UNSPECIFIED.into(), ports.to_vec())];
+    let closed = ha_vip_kernel::platform::closed_connections(&any)?;
+    let closed = BTreeSet::from_iter(closed.iter().map(|c| c.cookie));
+    let found = ha_vip_kernel::platform::connections(&any)?.into_iter();
+    let sockets = found.map(|c| LocalSocket {
+        connection: ClientConnection::new(c.local, c.client),
+        bytes_in: Some(c.bytes_in),
+        has_client_closed: closed.contains(&c.cookie),
+    });
+    Ok(sockets.collect())
 }
 
 /// The addresses of all TCP listeners. `/proc` is much slower, but needs no kernel module.

@@ -2,6 +2,7 @@
 
 pub use ha_os::machine::tcp_listeners;
 
+use ha_core::control::repair::LocalSocket;
 use ha_core::control::survivor::SegmentQuery;
 use ha_core::control::tickle::ClientConnection;
 use ha_core::model::{PortRange, Protocol};
@@ -39,6 +40,24 @@ pub fn connections_to(
         .filter(|[local, _]| is_listed(local))
         .map(|[local, client]| (ClientConnection::new(local, client), None))
         .collect())
+}
+
+/// The TCP connections to these ports, on any address.
+pub fn sockets_on(ports: &[PortRange]) -> io::Result<Vec<LocalSocket>> {
+    let mut found = ha_os::machine::tcp_receivers()?;
+    found.retain(|([local, _], _)| {
+        ports
+            .iter()
+            .any(|p| p.contains(Protocol::Tcp, local.port()))
+    });
+    let sockets = found
+        .into_iter()
+        .map(|([local, client], has_client_closed)| LocalSocket {
+            connection: ClientConnection::new(local, client),
+            bytes_in: None,
+            has_client_closed,
+        });
+    Ok(sockets.collect())
 }
 
 const BACKLOG: u32 = 1024;

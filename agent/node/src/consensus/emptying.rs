@@ -11,6 +11,7 @@ use ha_core::base::time::Instant;
 use ha_core::base::version::CURRENT;
 use ha_core::control::controller::Event;
 use ha_core::control::emptying::{Emptied, Emptying, OpenSession, Path, Reviewed, Targets};
+use ha_core::control::repair::count_proxied_jobs;
 use ha_core::model::AdminState;
 use ha_core::routing::jobs::{JobCount, JobQuery};
 use ha_core::routing::view::{Routes, View};
@@ -155,7 +156,23 @@ impl<R: Runtime> Consensus<R> {
         // The peer measures ages on its own clock. If that is slower, a job from just before `since`
         // would look too young after a long wait, so this allows for 2 % of drift.
         let min_age = waited - waited / 50;
-        let body = ha_format::encode(CURRENT.min, &JobQuery { min_age }).ok()?;
+        let hung_ports = None;
+        self.query_jobs(
+            node,
+            &JobQuery {
+                min_age,
+                hung_ports,
+            },
+        )
+        .await
+    }
+
+    /// Asks any node, also this one.
+    pub(crate) async fn query_jobs(&self, node: NodeId, query: &JobQuery) -> Option<JobCount> {
+        if node == self.me() {
+            return self.count_jobs_to(node, query.clone()).await;
+        }
+        let body = ha_format::encode(self.versions.writes().max(CURRENT.min), query).ok()?;
         let at = self.address_of(node)?;
         let call = self
             .env
@@ -164,16 +181,29 @@ impl<R: Runtime> Consensus<R> {
         ha_format::decode(CURRENT, &call.await.ok()?).ok()
     }
 
+    /// Counts the jobs that this node forwards to the machine of `node`.
+    async fn count_jobs_to(&self, node: NodeId, query: JobQuery) -> Option<JobCount> {
+        let (now, facts) = (self.env.clock.now(), self.facts());
+        *lock(&self.host.queried_at) = Some(now);
+        let since = now.saturating_sub(query.min_age);
+        let count = move |emptying: &Emptying, _: &Targets, now| {
+            let Some(hung) = query.hung_ports else {
+                return emptying.count(now, since, |open| {
+                    open.began <= since && ends_at(&facts, node, open)
+                });
+            };
+            let own = emptying
+                .sessions()
+                .filter(|open| ends_at(&facts, node, open));
+            count_proxied_jobs(&facts, own.map(|open| &open.session), &hung)
+        };
+        self.review_all_sessions(count).await
+    }
+
     /// Handles [`Call::Jobs`].
     pub(super) async fn answer_job_query(&self, from: NodeId, body: &[u8]) -> io::Result<Vec<u8>> {
         let query: JobQuery = ha_format::decode(CURRENT, body)?;
-        let now = self.env.clock.now();
-        *lock(&self.host.queried_at) = Some(now);
-        let (since, facts) = (now.saturating_sub(query.min_age), self.facts());
-        let concerns = move |open: &Reviewed| open.began <= since && ends_at(&facts, from, open);
-        let count = self
-            .review_all_sessions(move |emptying, _, now| emptying.count(now, since, concerns))
-            .await;
+        let count = self.count_jobs_to(from, query).await;
         let count =
             count.ok_or_else(|| io::Error::other("this node does not know its sessions yet"))?;
         Ok(ha_format::encode(

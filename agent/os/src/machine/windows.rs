@@ -13,9 +13,9 @@ use windows_sys::Win32::Foundation::{
     ERROR_INSUFFICIENT_BUFFER, ERROR_NOT_SUPPORTED, FILETIME, STATUS_UNSUCCESSFUL,
 };
 use windows_sys::Win32::NetworkManagement::IpHelper::{
-    GetExtendedTcpTable, GetTcp6Table, MIB_TCP_STATE, MIB_TCP_STATE_LAST_ACK, MIB_TCP_STATE_LISTEN,
-    MIB_TCP_STATE_SYN_RCVD, TCP_TABLE_BASIC_ALL, TCP_TABLE_BASIC_LISTENER, TCP_TABLE_CLASS,
-    TCP_TABLE_OWNER_PID_LISTENER,
+    GetExtendedTcpTable, GetTcp6Table, MIB_TCP_STATE, MIB_TCP_STATE_CLOSE_WAIT,
+    MIB_TCP_STATE_LAST_ACK, MIB_TCP_STATE_LISTEN, MIB_TCP_STATE_SYN_RCVD, TCP_TABLE_BASIC_ALL,
+    TCP_TABLE_BASIC_LISTENER, TCP_TABLE_CLASS, TCP_TABLE_OWNER_PID_LISTENER,
 };
 use windows_sys::Win32::Networking::WinSock::{AF_INET, AF_INET6};
 use windows_sys::Win32::System::Registry::{
@@ -162,6 +162,21 @@ pub fn tcp_connections_v4() -> io::Result<Vec<[SocketAddr; 2]>> {
     let rows = tcp_states(false)?.into_iter();
     let rows = rows.filter(|(state, _)| open.contains(state));
     Ok(rows.map(|(_, ends)| ends).collect())
+}
+
+/// The local and the remote address of each TCP socket that may hold unread data, and whether its
+/// peer has closed.
+///
+/// # Errors
+/// The system's tables cannot be read.
+pub fn tcp_receivers() -> io::Result<Vec<([SocketAddr; 2], bool)>> {
+    let v6 = empty_if_not_installed(tcp_states(true))?;
+    let rows = tcp_states(false)?.into_iter().chain(v6);
+    let open = rows
+        .filter(|(state, _)| (MIB_TCP_STATE_SYN_RCVD..=MIB_TCP_STATE_CLOSE_WAIT).contains(state));
+    Ok(open
+        .map(|(state, ends)| (ends, state == MIB_TCP_STATE_CLOSE_WAIT))
+        .collect())
 }
 
 /// The state, the local address and the remote address of each TCP socket of one address family.

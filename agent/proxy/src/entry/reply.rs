@@ -1,6 +1,6 @@
 //! Reports whether a session's server replies, by the rules of [`ha_core::routing::replies`].
 
-use super::{ServerLink, SessionEntry};
+use super::{ServerLink, SessionEntry, Side};
 use crate::events::ProxyEvent;
 use crate::shared::Shared;
 use ha_core::base::id::ServerId;
@@ -9,10 +9,11 @@ use ha_core::base::time::Instant;
 use ha_core::routing::close::CloseReason;
 use ha_core::routing::dispatch::Forward;
 use ha_core::routing::jobs::REVIEW_EVERY;
-use ha_core::routing::replies::{Outcome, ReplyWatch};
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
+use ha_core::routing::replies::{Exchange, Outcome, ReplyWatch};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
 
-/// Milliseconds between two reviews of a request, and between two reports of a session's replies.
+/// Milliseconds between two reviews of a request.
 pub(crate) const REPLY_INTERVAL: u32 = REVIEW_EVERY.as_millis() as u32;
 
 /// The watch on one server connection.
@@ -20,6 +21,8 @@ pub(crate) const REPLY_INTERVAL: u32 = REVIEW_EVERY.as_millis() as u32;
 pub(super) struct Reply {
     target: (ServerId, u16),
     watch: ReplyWatch,
+    /// In the worker's coarse time.
+    opened_at: u32,
     asked_at: Option<Instant>,
     is_trial: bool,
 }
@@ -28,18 +31,16 @@ pub(super) struct Reply {
 #[derive(Debug, Default)]
 pub(crate) struct ReplyHints {
     is_awaited: AtomicBool,
-    reported_at: AtomicU32,
 }
 
 impl ReplyHints {
     pub(super) fn begin(&self, forward: &Forward, now: u32) -> Option<Reply> {
         self.is_awaited
             .store(forward.watched_port.is_some(), Relaxed);
-        self.reported_at
-            .store(now.wrapping_sub(REPLY_INTERVAL), Relaxed);
         Some(Reply {
             target: (forward.server, forward.watched_port?),
             watch: ReplyWatch::default(),
+            opened_at: now,
             asked_at: None,
             is_trial: forward.is_trial,
         })
@@ -48,10 +49,6 @@ impl ReplyHints {
     pub(crate) fn is_awaited(&self) -> bool {
         self.is_awaited.load(Relaxed)
     }
-
-    pub(crate) fn is_report_due(&self, now: u32) -> bool {
-        now.wrapping_sub(self.reported_at.load(Relaxed)) >= REPLY_INTERVAL
-    }
 }
 
 impl SessionEntry {
@@ -59,19 +56,21 @@ impl SessionEntry {
         &self.reply
     }
 
-    /// Reports bytes of the server. Returns that server if they end a trial.
+    /// Reports the server's first bytes. Returns that server if they end a trial.
     pub(crate) fn note_reply(&self, shared: &Shared, now: u32) -> Option<ServerId> {
         self.reply.is_awaited.store(false, Relaxed);
-        self.reply.reported_at.store(now, Relaxed);
         let mut link = self.link();
         let link = link.as_mut()?;
         let reply = link.reply.as_mut()?;
-        let outcome = reply.watch.on_reply();
-        // A client that has given up is already using its other server again.
-        let has_passed = reply.is_trial && outcome != Outcome::Bytes;
-        let target = reply.target;
-        self.report(shared, link, target, outcome);
-        has_passed.then_some(target.0)
+        // A server that speaks first answers no request, so its silence would not show.
+        let outcome = reply
+            .watch
+            .on_reply()
+            .filter(|_| self.bytes(Side::Client) > 0)?;
+        let age = Duration::from_millis(now.wrapping_sub(reply.opened_at).into());
+        let tried = reply.is_trial.then_some(reply.target.0);
+        self.report(shared, link, outcome, shared.now().saturating_sub(age));
+        tried
     }
 
     /// Reviews the first request, or its `end` while the sockets are still open. Returns whether the
@@ -106,26 +105,30 @@ impl SessionEntry {
             None => reply.watch.review(&seen),
             Some(reason) => reply.watch.on_end(reason, &seen),
         };
-        let is_awaited = reply.watch != ReplyWatch::Ended;
+        let is_awaited = !reply.watch.has_ended();
         self.reply.is_awaited.store(is_awaited, Relaxed);
-        let target = reply.target;
-        if let Some(outcome) = outcome {
-            self.report(shared, link, target, outcome);
+        if let Some((outcome, asked_at)) = outcome.zip(reply.asked_at) {
+            self.report(shared, link, outcome, asked_at);
         }
         is_awaited && seen.unanswered_for.is_some()
     }
 
-    fn report(
-        &self,
-        shared: &Shared,
-        link: &ServerLink,
-        target: (ServerId, u16),
-        outcome: Outcome,
-    ) {
-        let now = shared.now();
+    fn report(&self, shared: &Shared, link: &ServerLink, outcome: Outcome, began: Instant) {
+        let Some(reply) = &link.reply else {
+            return;
+        };
+        let (server, port) = reply.target;
+        let exchange = Exchange {
+            server,
+            port,
+            local: self.local(),
+            client: self.client().ip(),
+            outcome,
+            began,
+        };
         let mut filter = link.stats.replies();
         // The lock keeps the reports of all workers in order.
-        if let Some(exchange) = filter.admit(now, target, self.client().ip(), outcome) {
+        if filter.admits(shared.now(), &exchange, reply.is_trial) {
             shared.events().send(ProxyEvent::Exchange(exchange));
         }
     }

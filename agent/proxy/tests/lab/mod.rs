@@ -93,6 +93,7 @@ pub const fn settings(workers: usize, sessions_max: usize) -> ProxySettings {
 pub fn server(id: u32, at: SocketAddr) -> ServerView {
     ServerView {
         hang: None,
+        shunned_by: Default::default(),
         id: ServerId(id),
         name: format!("s{id}"),
         address: Some(at.ip()),

@@ -52,6 +52,8 @@ pub enum SetupError {
     },
     #[error("setup installs a service, so nothing was changed: run it {}", COMMANDS.admin)]
     NotAdministrator,
+    #[error("--update needs a node, but {} does not exist: run setup without it", .0.display())]
+    NothingToUpdate(PathBuf),
     #[error("cancelled; nothing was changed")]
     Cancelled,
     #[error(

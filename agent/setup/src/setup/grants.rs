@@ -187,7 +187,7 @@ fn drop_in(writable: &[String], groups: &BTreeMap<u32, String>) -> String {
     text
 }
 
-fn polkit_rule(units: &BTreeSet<&str>) -> String {
+pub(super) fn polkit_rule(units: &BTreeSet<&str>) -> String {
     format!(
         r#"// Written by `ha-agent setup`.
 polkit.addRule(function(action, subject) {{

@@ -166,6 +166,14 @@ fn with_inherited_facts(tables: String, request: &Request) -> String {
     }
 }
 
+/// The services that the agent may start and restart by itself.
+pub(super) fn repaired_services(config: &AgentConfig) -> Vec<&str> {
+    let repairs = config.actions.iter().filter(|action| action.repair);
+    repairs
+        .filter_map(|action| action.service.as_deref())
+        .collect()
+}
+
 /// What setup did when it wrote this `agent.toml`. `None` if somebody else wrote it.
 pub(super) fn origin(text: &str) -> Option<&str> {
     text.lines().find_map(|line| line.strip_prefix(ORIGIN))

@@ -114,6 +114,10 @@ pub struct Options {
     /// The web UI's HTTPS port [default: 8404].
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..), conflicts_with = "join")]
     pub(super) web_port: Option<u16>,
+    /// On a node that is set up, add the service actions and repairs that its labels now have, and
+    /// restart the agent.
+    #[arg(long, conflicts_with_all = ["join", "restore", "cluster", "virtual_ip", "labels", "profile"])]
+    pub(super) update: bool,
     /// Do not ask for confirmation.
     #[arg(long)]
     pub(super) yes: bool,

@@ -186,6 +186,12 @@ pub(super) fn plan(
     if !machine.files.contains_key(&layout.config) {
         let (path, text) = (layout.config.clone(), node.text.clone());
         let what = format!("write {}", path.display());
+        let repaired = node::repaired_services(&node.config).join(", ");
+        if !repaired.is_empty() {
+            plan.notes.push(format!(
+                "the agent will repair {repaired} by itself (`repair` in agent.toml)"
+            ));
+        }
         steps.push(Step::new(what, Action::Write { path, text }));
     }
     if layout.platform == Platform::Linux && is_generated {

@@ -66,7 +66,14 @@ pub(super) async fn request(
     };
     let mut facts = old.unwrap_or_default().facts;
     let defined = profile.map_or(&[][..], |_| labels.as_slice());
-    let template = NodeTemplate::new(defined, &layout.platform);
+    let template = NodeTemplate::new(defined, &layout.platform).with_services(|setting, action| {
+        // A repeated command must find the file that it has written, perhaps in an earlier release.
+        let is_planned = existing
+            .as_ref()
+            .is_none_or(|old| old.actions.iter().any(|a| a.name == action));
+        let is_given = options.set.iter().any(|(name, _)| name == setting.name);
+        is_given || (is_planned && survey::default_service(setting, layout).is_some())
+    });
     let of_cluster = profile.filter(|_| options.creates_cluster());
     let of_cluster = of_cluster.map_or_else(Vec::new, |p| p.settings_by_label());
     let all = [of_cluster.as_slice(), &template.settings()].concat();

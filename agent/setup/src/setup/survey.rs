@@ -8,7 +8,7 @@ use super::plan::Machine;
 use super::{platform, rsc, system};
 use ha_config::cluster_file::FILE_MAX;
 use ha_config::{AgentConfig, VipMode};
-use ha_config_profiles::Platform;
+use ha_config_profiles::{Platform, Setting};
 use ha_core::model::{ClusterConfig, PortRange};
 use ha_node_host::vip;
 use ha_os::text::{self, ReadError};
@@ -78,7 +78,7 @@ pub(super) fn machine(
     if layout.platform != Platform::Linux {
         return Ok(machine);
     }
-    machine.has_polkit = Path::new(POLKIT_RULE).parent().is_some_and(Path::exists);
+    machine.has_polkit = has_polkit();
     // Only root can read these, which a dry run may not be.
     for path in [DROP_IN, POLKIT_RULE] {
         let text = text::read(Path::new(path), FILE_MAX).ok();
@@ -90,6 +90,16 @@ pub(super) fn machine(
         }
     }
     Ok(machine)
+}
+
+pub(super) fn has_polkit() -> bool {
+    Path::new(POLKIT_RULE).parent().is_some_and(Path::exists)
+}
+
+/// The service that a setting names by default, if the machine has it and the agent may control it.
+pub(super) fn default_service(setting: &Setting, layout: &Layout) -> Option<String> {
+    let may_control = layout.platform != Platform::Linux || has_polkit();
+    platform::service_name(setting.default.filter(|_| may_control)?)
 }
 
 /// Whether Windows Firewall lacks the rule for the cluster port and can take it.

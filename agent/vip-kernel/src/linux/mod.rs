@@ -68,7 +68,7 @@ pub mod watchdog;
 pub use cleanup::{cleanup, remove_clientip_rules, remove_direct_rules};
 pub use clock::boot_now;
 pub use dead_host_responder::DeadHostResponder;
-pub use direct::sockets::connections;
+pub use direct::sockets::{closed_connections, connections};
 pub use kernel::Kernel;
 pub use listeners::tcp_listeners;
 pub use vip_manager::start;

@@ -19,12 +19,12 @@ pub fn url(incident: u64) -> String {
     format!("/restarts/{incident}")
 }
 
-/// The latest manual run of an action, unless it has ended.
+/// The latest manual run or repair with an action, unless it has ended.
 fn running<'a>(status: &'a StatusReply, node: &str, action: &str) -> Option<&'a IncidentStatus> {
     let mut runs = status
         .incidents
         .iter()
-        .filter(|i| i.manual && is_running(i));
+        .filter(|i| i.when.is_empty() && is_running(i));
     runs.rfind(|i| i.name == node && i.action == action)
 }
 
@@ -53,9 +53,12 @@ fn buttons_of_node(
     let node = &failed.node;
     let mut shown = Vec::from_iter(restarts_of(offers, failed));
     let is_known = !shown.is_empty();
-    if !is_known {
-        // Even a node's only action may belong to another program.
+    // Where the actions name their ports, the others belong to services that do not listen.
+    if !is_known && (failed.ports.is_empty() || offers.iter().all(|offer| offer.ports.is_empty())) {
         shown.extend(offers);
+    }
+    if shown.is_empty() {
+        return html! {};
     }
     let label = |offer: &Offer| match shown.len() {
         _ if !is_known => offer.service.clone(),
@@ -123,7 +126,7 @@ pub fn result(frame: Frame<'_>, status: &StatusReply, number: u64) -> Markup {
     let run = status
         .incidents
         .iter()
-        .find(|i| i.manual && i.number == number);
+        .find(|i| i.when.is_empty() && i.number == number);
     let main = html! {
         section #progress .ask {
             @if let Some(run) = run { (outcome(status, run)) } @else {

@@ -111,6 +111,11 @@ fn service(scene: &Scene<'_>, index: &BackendIndex<'_>, frontend: &FrontendStatu
         dl.endpoint {
             div { dt { "Address" } dd { (vips.map(address).collect::<Vec<_>>().join(", ")) } }
             div { dt { "Ports" } dd { (frontend.listeners.replace(',', ", ")) } }
+            @if !frontend.unwatched_ports.is_empty() {
+                div title="No device has had a reply on these ports through this VIP owner, or their protocol has none." {
+                    dt { "Not watched for hangs" } dd { (frontend.unwatched_ports.replace(',', ", ")) }
+                }
+            }
         }
         (super::strip::of_service(scene.snapshot, &frontend.name))
         @for name in backends(status, frontend) { (backend(scene, index, name)) }

@@ -35,7 +35,7 @@ impl fmt::Display for Difference {
 
 /// The keys that export translates. Any other is reported, so a new key is never lost silently.
 const FRONTEND_KEYS: &str = "accept_proxy allow backend client_fin_timeout client_timeout deny forwardfor forwardfor_except http_request_timeout keepalive limit listeners maxconn mode name virtual_ip";
-const BACKEND_KEYS: &str = "balance connect_timeout fullconn hash keepalive maxqueue name observe on_down on_up persistence queue_timeout redispatch retries send_proxy server_close server_fin_timeout server_timeout";
+const BACKEND_KEYS: &str = "avoid_hung balance connect_timeout fullconn hash keepalive maxqueue name observe on_down on_up persistence queue_timeout redispatch retries send_proxy server_close server_fin_timeout server_timeout";
 const SERVER_KEYS: &str =
     "address backup check label maxconn minconn name node port slowstart track weight";
 
@@ -46,7 +46,6 @@ fn effect_of(key: &str) -> &'static str {
         "backup_server" => {
             "HAProxy uses it for pinned clients, and for others only when all active servers are down"
         }
-        "avoid_hung" => "HAProxy keeps using a hung server while it passes its checks",
         "certificate" => "HAProxy does not warn about the servers' certificates",
         "consistency_check" => "HAProxy does not compare the nodes",
         "directory" => "HAProxy has no sign-in with Active Directory",

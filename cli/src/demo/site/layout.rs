@@ -1,14 +1,15 @@
 //! The addresses and the configuration of the simulated print site.
 
+use serde_json::json;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
+use std::path::Path;
 
 use crate::demo::topology::NODES;
 
 pub(super) const PRINTERS: u8 = 12;
-/// The label gives a node its servers when it joins. Servers that were listed by name would be
-/// reported as failed until then.
-pub(super) const AGENT_LINES: &str = "labels = [\"print\"]\n";
+/// The directory that an agent creates in its `data_dir` to restart its sign-in server.
+pub(super) const RESTART_REQUEST: &str = "restart-sign-in";
 const VIRTUAL_IP_HOST: u8 = 100;
 /// The printers have the addresses .201 to .212.
 const FIRST_PRINTER_HOST: u8 = 201;
@@ -66,8 +67,30 @@ impl Layout {
         (0..NODES.len()).map(agent).collect()
     }
 
+    /// The label gives a node its servers when it joins. Servers that were listed by name would be
+    /// reported as failed until then. No service manager knows the simulated sign-in server, so the
+    /// agent's action asks the demo for the restart.
+    pub(super) fn agent_lines(&self, data_dir: &Path) -> String {
+        let request = data_dir.join(RESTART_REQUEST);
+        let command = if ha_os::WINDOWS {
+            let system = std::env::var("SystemRoot").unwrap_or_default();
+            json!([
+                format!(r"{system}\System32\cmd.exe"),
+                "/c",
+                "mkdir",
+                request
+            ])
+        } else {
+            json!(["/bin/mkdir", request])
+        };
+        let port = self.sign_in_port;
+        format!(
+            "labels = [\"print\"]\n[[action]]\nname = \"sign-in\"\ncommand = {command}\nports = [{port}]\nrepair = true\n"
+        )
+    }
+
     /// The timing is that of virtual machines. The checks are quicker than a vendor's, and there is
-    /// no warm-up, so that the user does not wait. `avoid_hung` is set as in the profiles.
+    /// no warm-up, so that the user does not wait.
     pub(super) fn cluster_toml(&self) -> String {
         let mut text = format!(
             r#"[cluster]
@@ -102,7 +125,6 @@ backend = "{name}"
 name = "{name}"
 display_name = "{application}"
 persistence = {{ by = "client-ip", expire = "30m", table = "printers" }}
-avoid_hung = true
 check = {{ tcp = {port}, inter = "1s", fall = 3, rise = 2 }}
 
 [[backend.server]]

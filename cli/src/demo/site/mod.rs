@@ -26,7 +26,7 @@ use crate::client::Cluster;
 use crate::exit::{Exit, Failure};
 use crate::tunnel::{self, Gate};
 use crate::{browser, clock};
-use layout::{AGENT_LINES, Layout, PRINTERS};
+use layout::{Layout, PRINTERS};
 use panel::{Panel, Switch};
 use server::Server;
 use simulated::Printers;
@@ -54,11 +54,11 @@ pub(super) async fn run(args: &DemoArgs, screen: &mut Screen) -> Result<(), Fail
     let (configs, cluster) = write_files(
         dir.path(),
         &layout.agents(),
-        AGENT_LINES,
+        |data_dir| layout.agent_lines(data_dir),
         &layout.cluster_toml(),
     )?;
     let agents = Agents::new(program, dir.path(), &layout.agents(), configs);
-    let mut site = Site::new(layout, agents);
+    let mut site = Site::new(layout, agents, dir.path());
     site.form(&cluster, screen).await?;
     let printers = Printers::start(layout);
 
@@ -136,8 +136,8 @@ struct Site {
 }
 
 impl Site {
-    fn new(layout: Layout, agents: Agents) -> Site {
-        let server = |index: usize| Server::off(layout, index);
+    fn new(layout: Layout, agents: Agents, dir: &Path) -> Site {
+        let server = |index: usize| Server::off(layout, index, dir);
         Site {
             agents,
             servers: (0..NODES.len()).map(server).collect(),

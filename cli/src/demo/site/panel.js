@@ -37,7 +37,7 @@
     return element;
   };
   const restores = { className: 'restores' };
-  const hangHint = 'The agent notices a hang only if at least two printers use this server.';
+  const hangHint = 'The agent restarts a hung service after it has failed two printers.';
   const powerNotes = { on: '', off: ' (off)', 'shutting-down': ' (shutting down)', booting: ' (rebooting)' };
   const showServer = (server, printers) => {
     const id = `demo-${server.name}`;

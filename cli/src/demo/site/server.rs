@@ -7,11 +7,12 @@
 //! ```
 
 use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use super::layout::Layout;
+use super::layout::{Layout, RESTART_REQUEST};
 use super::panel::Switch;
 use super::simulated::{Application, Role};
 use crate::clock;
@@ -22,8 +23,7 @@ use crate::exit::Failure;
 
 /// How long a reboot keeps the machine off.
 const BOOT_TIME: Duration = Duration::from_secs(8);
-/// How long the sign-in server takes to restart. Its check must fail meanwhile, so that the
-/// cluster sees the restart and forgets the hang.
+/// How long the sign-in server takes to restart.
 const RESTART_TIME: Duration = Duration::from_secs(4);
 
 pub(super) struct Server {
@@ -32,6 +32,8 @@ pub(super) struct Server {
     sign_in: Application,
     /// Set while the sign-in server restarts.
     sign_in_starts_at: Option<Instant>,
+    /// Exists while the agent asks for that restart.
+    restart_request: PathBuf,
     spooler: Application,
 }
 
@@ -48,7 +50,7 @@ enum Power {
 }
 
 impl Server {
-    pub(super) fn off(layout: Layout, index: usize) -> Server {
+    pub(super) fn off(layout: Layout, index: usize, dir: &Path) -> Server {
         let application = |role: Role, port: u16| {
             let at = SocketAddr::new(layout.server(index), port);
             Application::stopped(NODES[index], role, at)
@@ -58,6 +60,7 @@ impl Server {
             power: Power::Off,
             sign_in: application(Role::SignIn, layout.sign_in_port),
             sign_in_starts_at: None,
+            restart_request: dir.join(NODES[index]).join(RESTART_REQUEST),
             spooler: application(Role::Spooler, layout.print_port),
         }
     }
@@ -80,18 +83,25 @@ impl Server {
             (Switch::StopSpooler, Power::On) => self.spooler.stop().await,
             (Switch::StartSpooler, Power::On) => self.spooler.start().await?,
             (Switch::HangSignIn, Power::On) => self.sign_in.hang(),
-            (Switch::RestartSignIn, Power::On) if self.sign_in.is_hung() => {
-                self.sign_in.stop().await;
-                self.sign_in_starts_at = Some(clock::now() + RESTART_TIME);
-            }
+            (Switch::RestartSignIn, Power::On) => self.restart_sign_in().await,
             _ => {}
         }
         Ok(())
     }
 
+    async fn restart_sign_in(&mut self) {
+        if self.sign_in.is_hung() {
+            self.sign_in.stop().await;
+            self.sign_in_starts_at = Some(clock::now() + RESTART_TIME);
+        }
+    }
+
     /// Takes the steps of a reboot or a restart that are due.
     pub(super) async fn advance(&mut self, agents: &mut Agents) -> Result<(), Failure> {
         let now = clock::now();
+        if std::fs::remove_dir(&self.restart_request).is_ok() {
+            self.restart_sign_in().await;
+        }
         if self.sign_in_starts_at.take_if(|at| now >= *at).is_some() {
             self.sign_in.start().await?;
         }

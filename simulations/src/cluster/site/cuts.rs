@@ -144,7 +144,11 @@ fn check_purged_session(site: &Site, route: Route) {
         let is_alone = site.setup.second_event.is_none() || m.troubles_since(since).count() == 1;
         m.brief_troubles > 0 && is_alone
     });
-    if !is_brief && !site.is_usable_since(route.node, now()) {
+    // A hang has moved the device, so its session on the former server ends once it is no job.
+    let has_moved = site.machine(route.node, |m| m.has_hung_since(route.opened_at));
+    if (has_moved && !route.habit.is_job())
+        || (!is_brief && !site.is_usable_since(route.node, now()))
+    {
         return;
     }
     site.violate(format!(

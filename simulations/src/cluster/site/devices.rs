@@ -124,9 +124,7 @@ async fn live(site: Site, activity: Activity) {
     let mut rng = Rng::new(mix(mix(site.setup.seed) ^ device as u64) ^ habit as u64);
     let mut ports = site.setup.ports();
     if site.setup.has_hang() {
-        // Each port needs its own evidence, and real devices poll one port.
-        ports.retain(|(port, _)| *port != 9100);
-        ports.truncate(1);
+        ports = vec![site.setup.polled_port()];
     }
     // A second choice at the same moment would take a turn of the round robin.
     if kinds(&site)
@@ -136,6 +134,9 @@ async fn live(site: Site, activity: Activity) {
         world_ms(TICK).await;
     }
     loop {
+        while site.with(|m| m.is_quiet) {
+            world_ms(rng.within(500, 1500)).await;
+        }
         let (port, backend) = ports[rng.within(0, ports.len() as u64) as usize];
         let (lasts, pause) = match habit {
             Habit::Polls | Habit::GivesUp | Habit::Visits => (0, rng.within(500, 1500)),
@@ -215,7 +216,7 @@ async fn transfer(
             return Err(Failure::Reset(reset));
         }
         let is_connected = session.is_connected();
-        let is_hung = site.machine(route.node, |m| m.is_hung());
+        let is_hung = site.machine(route.node, |m| m.hangs_for(route.opened_at));
         let is_patient = activity.habit.is_light_job() || activity.habit == Habit::Holds;
         if is_connected && !is_hung && !site.machine(route.node, |m| m.is_stalled()) {
             site.with(|m| m.waits.on_served(activity));

@@ -3,11 +3,13 @@
 use super::bounds::Cause;
 use super::calendar::SiteEvent;
 use super::machines::{Machine, QUICKEST_RESTART, Trouble};
-use super::{Setup, Site, now, pauses};
+use super::{Setup, Site, now, pauses, repairs, setup, strangers};
 use crate::cluster::scheduler::world_ms;
+use ha_core::base::units::millis;
 use ha_core::control::availability::port_of_subject;
 use ha_core::control::conditions::{Condition, ConditionKind};
 use ha_core::model::Severity;
+use ha_core::routing::replies::OVERDUE_AFTER;
 use ha_core::state::{Facts, placement};
 use std::collections::BTreeMap;
 
@@ -17,6 +19,14 @@ pub(super) const PATIENCE: u64 = 5000;
 pub(super) const RETURNS_WITHIN: u64 = 90_000;
 
 impl Setup {
+    /// Each port needs its own evidence, and real devices poll one port.
+    pub(super) fn polled_port(&self) -> (u16, usize) {
+        let mut ports = self.ports().into_iter();
+        ports
+            .find(|(port, _)| *port != 9100)
+            .expect("a port with replies")
+    }
+
     pub(super) fn has_hang(&self) -> bool {
         matches!(
             self.event,
@@ -28,11 +38,15 @@ impl Setup {
 pub(super) async fn play(site: &Site, event: SiteEvent, node: usize) {
     let is_total = event == SiteEvent::UnseenHangOfAll;
     let hung = Vec::from_iter(site.nodes().filter(|other| is_total || *other == node));
-    let trouble = if site.happens(500) {
-        Trouble::Hung
-    } else {
-        Trouble::ResetsRequests
+    let kinds = match site.happens(500) {
+        true => [Trouble::Hung, Trouble::HungForNew],
+        false => [Trouble::ResetsRequests, Trouble::ClosesRequests],
     };
+    let trouble = setup::choose(site.setup.seed, 73, &kinds);
+    strangers::pass_quiet_hours(site).await;
+    if !is_total && repairs::service_manager(&site.universe, node).is_some() {
+        return repairs::play(site, node, trouble).await;
+    }
     let severity = if is_total {
         Severity::Critical
     } else {
@@ -41,7 +55,9 @@ pub(super) async fn play(site: &Site, event: SiteEvent, node: usize) {
     let expected = BTreeMap::from_iter(hung.iter().map(|node| (*node, severity)));
     let began_at = now();
     hung.iter().for_each(|node| site.begin(*node, trouble));
-    world_ms(site.setup.bound(Cause::HungApplication)).await;
+    // A visitor that does not ask again might have been served.
+    let doubted_for = if is_total { millis(OVERDUE_AFTER) } else { 0 };
+    world_ms(site.setup.bound(Cause::HungApplication) + doubted_for).await;
     expect_alerts(site, &expected);
     if is_total && !site.with(|m| m.history.has_outage(began_at + PATIENCE..now() - PATIENCE)) {
         site.violate("hang: the history lacks the outage".to_owned());

@@ -52,13 +52,20 @@ pub(super) enum Trouble {
     Hung,
     /// The same, and it resets each request.
     ResetsRequests,
+    /// The same, and it closes each request politely.
+    ClosesRequests,
+    /// It answers no new connection, but still those that were open.
+    HungForNew,
     /// The machine can open no connection, but accepts them.
     NoSourcePorts,
 }
 
 impl Trouble {
     pub const fn is_hang(self) -> bool {
-        matches!(self, Trouble::Hung | Trouble::ResetsRequests)
+        matches!(
+            self,
+            Trouble::Hung | Trouble::ResetsRequests | Trouble::ClosesRequests | Trouble::HungForNew
+        )
     }
 
     const fn affects_server(self) -> bool {
@@ -181,7 +188,19 @@ impl Machine {
     }
 
     pub fn is_hung(&self) -> bool {
-        self.present().any(|e| e.trouble.is_hang())
+        self.hang().is_some()
+    }
+
+    pub fn hang(&self) -> Option<Trouble> {
+        self.present()
+            .map(|e| e.trouble)
+            .find(|trouble| trouble.is_hang())
+    }
+
+    /// Whether a connection that was opened at that time gets no answer.
+    pub fn hangs_for(&self, opened_at: u64) -> bool {
+        let mut hangs = self.present().filter(|e| e.trouble.is_hang());
+        hangs.any(|e| e.trouble != Trouble::HungForNew || opened_at >= e.began_at)
     }
 
     pub fn is_connected(&self) -> bool {
@@ -321,7 +340,9 @@ impl Site {
                 Trouble::Unplugged
                 | Trouble::Restarting
                 | Trouble::Hung
-                | Trouble::ResetsRequests => {}
+                | Trouble::ResetsRequests
+                | Trouble::ClosesRequests
+                | Trouble::HungForNew => {}
             }
             // One freeze is too short for the checks to mark the server down.
             let silence = machine.silence_since(now().saturating_sub(self.setup.time_to_fall()));

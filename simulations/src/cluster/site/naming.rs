@@ -6,6 +6,7 @@ use super::machines::{Episode, Machine, Trouble};
 use super::proxy::Reset;
 use super::{Site, excuses, now};
 use ha_core::routing::close::CloseReason;
+use ha_core::state::cut_jobs::CUT_JOBS_MAX;
 use ha_core::state::cut_jobs::{CutCause, JobId};
 use std::collections::BTreeMap;
 
@@ -98,6 +99,17 @@ pub(super) fn check(site: &Site) {
     };
     let facts = leader.consensus.facts();
     let mut ends = site.with(|m| std::mem::take(&mut m.ends.0));
+    if facts.cut_jobs.kept.len() == CUT_JOBS_MAX {
+        // A full list has dropped its oldest jobs.
+        let named = facts
+            .cut_jobs
+            .kept
+            .iter()
+            .filter_map(|named| ends.get(&named.id));
+        let oldest = named.map(|end| end.at).min().unwrap_or(0) + RECORDED_WITHIN;
+        let is_named = |id: &_| facts.cut_jobs.kept.iter().any(|named| named.id == *id);
+        ends.retain(|id, end| end.at > oldest || is_named(id));
+    }
     for named in &facts.cut_jobs.kept {
         match ends.remove(&named.id) {
             Some(end) if end.is_lost => site.count("cut jobs named", 1),

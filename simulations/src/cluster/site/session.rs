@@ -21,7 +21,7 @@ use ha_core::routing::jobs::{
     BULK_WINDOW, BulkMeter, JobWatch, Occasion, RESPONSE_WAIT, REVIEW_EVERY, Ruling,
     SessionEvidence,
 };
-use ha_core::routing::replies::{Outcome, ReplyWatch};
+use ha_core::routing::replies::{Exchange, Outcome, ReplyWatch};
 use ha_core::routing::sticky_use::StickyUse;
 use ha_core::routing::view::View;
 use ha_node::environment::CarryOverHost as _;
@@ -125,12 +125,13 @@ impl Session {
         if self.is_connected() {
             self.accepted.entry.list_as(seen.is_idle());
         }
-        let resets = self
-            .accepted
-            .site
-            .machine(route.node, |m| m.has(Trouble::ResetsRequests));
-        if resets && seen.unanswered_for.is_some() {
-            self.end(CloseReason::ServerAbort);
+        let ends = match self.accepted.site.machine(route.node, |m| m.hang()) {
+            Some(Trouble::ResetsRequests) => Some(CloseReason::ServerAbort),
+            Some(Trouble::ClosesRequests) => Some(CloseReason::Finished),
+            _ => None,
+        };
+        if let Some(reason) = ends.filter(|_| seen.unanswered_for.is_some()) {
+            self.end(reason);
             return Some(Reset::ByServer);
         }
         if !self.continues(clock, &view, seen) {
@@ -180,19 +181,29 @@ impl Session {
         }
     }
 
+    /// Ends a session whose request no server would answer.
+    pub fn end_unanswered(&mut self, reason: CloseReason, asked_at: u64) {
+        self.last_seen.unanswered_for = Some(Duration::from_millis(now() - asked_at));
+        self.end(reason);
+    }
+
     fn watch_reply(&mut self, seen: SessionEvidence) {
         self.last_seen = seen;
         let site = &self.accepted.site;
-        let answers = site.machine(self.route.node, |m| !m.is_stalled() && !m.is_hung());
+        let answers = site.machine(self.route.node, |m| {
+            !m.is_stalled() && !m.hangs_for(self.route.opened_at)
+        });
         if self.route.habit == Habit::Holds || !answers || !self.is_connected() {
             if let Some(outcome) = self.reply.review(&seen) {
                 self.report(outcome);
             }
             return;
         }
-        let outcome = self.reply.on_reply();
+        let Some(outcome) = self.reply.on_reply() else {
+            return;
+        };
         self.report(outcome);
-        if !self.is_trial() || outcome == Outcome::Bytes {
+        if !self.is_trial() {
             return;
         }
         let client = address_of(self.route.device);
@@ -216,8 +227,16 @@ impl Session {
         let host = &self.accepted.entry.host;
         let mut filters = lock(&host.replies);
         let filter = filters.entry(server).or_default();
-        if let Some(seen) = filter.admit(host.clock(), (server, port), address_of(device), outcome)
-        {
+        let age = Duration::from_millis(now() - self.route.opened_at);
+        let seen = Exchange {
+            server,
+            port,
+            local: (VIP, self.route.port).into(),
+            client: address_of(device),
+            outcome,
+            began: host.clock().saturating_sub(age),
+        };
+        if filter.admits(host.clock(), &seen, self.is_trial()) {
             self.accepted.running.driver.send(Event::Exchange(seen));
         }
     }
@@ -231,7 +250,9 @@ impl Session {
         };
         let site = &self.accepted.site;
         let is_reached = site.reaches(self.route.owner, self.route.node);
-        let is_stalled = site.machine(self.route.node, |m| m.is_stalled() || m.is_hung());
+        let is_stalled = site.machine(self.route.node, |m| {
+            m.is_stalled() || m.hangs_for(self.route.opened_at)
+        });
         if is_reached {
             self.acknowledged_at = now();
         }
@@ -255,6 +276,12 @@ impl Session {
         }
         // A small request fits into the receive buffer of an application that does not read.
         let is_window_closed = is_reached && is_stalled && self.route.habit.is_job();
+        if is_window_closed && site.setup.has_hang() {
+            // The proxy has read the job's first block.
+            self.accepted
+                .entry
+                .update(|session| session.bytes_in = session.bytes_in.max(bytes.into()));
+        }
         let waited = Duration::from_millis(now() - self.answered_at);
         let sees_answer = waited.is_zero() && site.universe.planted != Planted::IdleBetweenBlocks;
         SessionEvidence {

@@ -17,7 +17,7 @@ pub const SIZES: [(usize, bool); 5] = [(3, false), (2, false), (3, false), (2, f
 /// One in this many runs with three nodes has an absence, which takes long to simulate.
 const ABSENCE_EVERY: u64 = 16;
 
-/// The profiles with `avoid_hung` whose first backend spreads its devices over all servers.
+/// The profiles whose first backend spreads its devices over all servers.
 const BALANCING: [&str; 5] = [
     "paragon",
     "dispatcher-suite",

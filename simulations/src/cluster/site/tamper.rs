@@ -90,10 +90,12 @@ pub fn on_event(universe: &Universe, me: usize, event: &mut Event) {
                 report: Arc::default(),
             }
         }
-        (Planted::OverlooksHang, Event::Exchange(seen)) => seen.outcome = Outcome::Bytes,
-        (Planted::InventsHang, Event::Exchange(seen)) => {
-            seen.outcome = Outcome::Unanswered(std::time::Duration::ZERO);
-            seen.replied_at = Instant::ZERO;
+        (Planted::OverlooksHang, Event::Exchange(seen)) => seen.outcome = Outcome::Answered,
+        // Each device has had its first replies by then.
+        (Planted::InventsHang, Event::Exchange(seen))
+            if super::now() > super::SETTLES_IN + 8000 =>
+        {
+            seen.outcome = Outcome::Failed
         }
         (Planted::ProbesCountAsChecks, Event::Checked { purpose, .. }) => {
             *purpose = CheckPurpose::Scheduled

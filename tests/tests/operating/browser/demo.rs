@@ -110,10 +110,6 @@ fn a_sign_in_server_hangs(browser: &Browser) {
     press(browser, "node-1", "hang-sign-in");
     browser.wait_for("#demo", "Printers that are trying again");
     wait_for_printers(browser, "node-1", 0);
-    browser.wait_for(
-        "main",
-        "Sign-in server on node-1 accepts connections, but does not answer",
-    );
     for (width, height) in [(390, 844), (1440, 900)] {
         browser.look_as(width, height, "light");
         let fits = "const panel = document.querySelector('#demo');
@@ -122,7 +118,14 @@ fn a_sign_in_server_hangs(browser: &Browser) {
         assert_eq!(browser.run(fits), true, "at {width} px");
         browser.keep_picture(&format!("panel-{width}"));
     }
-    press(browser, "node-1", "restart-sign-in");
+    wait::until("the repair", Duration::from_secs(60), || {
+        let text = browser
+            .run("return fetch('/events').then(page => page.text())")
+            .to_string();
+        text.contains("The agent has restarted it, and it runs again")
+            .then_some(())
+            .ok_or(text)
+    });
     browser.wait_for("#top-status", "Healthy");
 }
 

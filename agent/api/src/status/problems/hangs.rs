@@ -146,7 +146,7 @@ impl Grouping<'_> {
         let backend = self.place(server).map(|place| place.backend);
         if backend.is_some_and(|b| !b.avoid_hung && self.facts.routes_each_client(b)) {
             return format!(
-                "{effect} To send them to another server, set `avoid_hung = true` in the backend `{}`.",
+                "{effect} To send them to another server, remove `avoid_hung = false` from the backend `{}`.",
                 server.backend
             );
         }

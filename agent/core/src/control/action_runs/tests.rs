@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 mod bounds;
 mod faults;
 mod manual;
+mod repairs;
 
 /// Three nodes with a server each. The first owns the VIP, and all offer the actions.
 struct Site {
@@ -19,6 +20,7 @@ struct Site {
     now: u64,
     runners: BTreeMap<NodeId, ActionRunner>,
     idempotent: bool,
+    is_service: bool,
     silent: BTreeSet<NodeId>,
     /// Every run that started: node, incident and action.
     begun: Vec<(NodeId, ActionRun)>,
@@ -58,6 +60,7 @@ fn site(triggers: Vec<Trigger>) -> Site {
         now: 1_000_000,
         runners: BTreeMap::new(),
         idempotent: false,
+        is_service: false,
         silent: BTreeSet::new(),
         begun: Vec::new(),
     };
@@ -103,6 +106,7 @@ impl Site {
     }
     fn reported(&self, id: NodeId) -> Option<ActionReport> {
         let offer = ActionOffer {
+            is_service: self.is_service,
             idempotent: self.idempotent,
             timeout: Duration::from_secs(30),
         };

@@ -274,6 +274,11 @@ impl Controller {
             .shared(&context_of!(self), now, &self.findings)
     }
 
+    /// The ports of this machine on which two clients have failed whom another server answers.
+    pub fn own_confirmed_hangs(&self) -> BTreeSet<u16> {
+        self.evidence.own_confirmed_ports(&context_of!(self))
+    }
+
     /// The evidence of an owner before the one with this `tenure`, if this node has any.
     pub fn earlier_evidence(&self, now: Instant, tenure: u64) -> Option<SharedEvidence> {
         self.evidence.earlier(&context_of!(self), now, tenure)

@@ -45,6 +45,7 @@ pub(in crate::routing) fn server(id: u32, weight: u16) -> ServerView {
         liveness: Liveness::Heard,
         overdue_ports: [].into(),
         hang: None,
+        shunned_by: Default::default(),
         dead: false,
         restarting: false,
         cut: None,

@@ -126,7 +126,7 @@ pub struct Forward {
     pub server_close: bool,
     /// The server's port, if its [replies](crate::routing::replies) are watched.
     pub watched_port: Option<u16>,
-    /// The session tries a hung server. After a reply, bind the client by
+    /// The session tries a hung server, or another in place of one. After a reply, bind the client by
     /// [`binding_after_trial`](super::binding_after_trial).
     pub is_trial: bool,
 }

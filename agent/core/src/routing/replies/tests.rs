@@ -1,7 +1,8 @@
-//! Tests of what counts as an unanswered request, and of the limit on reports.
+//! Tests of what counts as a failed request, and of the limit on reports.
 
 use super::*;
 use crate::testing::at_ms;
+use Outcome::{Answered, AnsweredLate, Failed, Overdue};
 
 fn waiting(seconds: u64) -> SessionEvidence {
     SessionEvidence {
@@ -10,71 +11,80 @@ fn waiting(seconds: u64) -> SessionEvidence {
     }
 }
 
-/// The seconds at which a request is reported within a minute.
-fn reported(change: impl Fn(u64, &mut SessionEvidence)) -> Vec<u64> {
+/// The reports on a request within 100 s, with their times. Then the reply arrives.
+fn reported(change: impl Fn(u64, &mut SessionEvidence)) -> Vec<(u64, Outcome)> {
     let mut watch = ReplyWatch::default();
-    Vec::from_iter((1..60).filter(|second| {
-        let mut seen = waiting(*second);
-        change(*second, &mut seen);
-        watch.review(&seen).is_some()
-    }))
+    let mut reports = Vec::new();
+    for second in 1..100 {
+        let mut seen = waiting(second);
+        change(second, &mut seen);
+        reports.extend(watch.review(&seen).map(|outcome| (second, outcome)));
+    }
+    reports.extend(watch.on_reply().map(|outcome| (100, outcome)));
+    reports
 }
 
 #[test]
-fn a_request_is_unanswered_once_its_client_gives_up_or_after_15_s() {
-    assert_eq!(reported(|_, _| {}), [15]);
-    assert_eq!(reported(|at, s| s.has_client_closed = at >= 5), [5]);
-    assert_eq!(reported(|_, s| s.has_client_closed = true), [15]);
+fn a_request_fails_when_its_client_gives_up_and_is_overdue_after_a_minute() {
+    let late = [(60, Overdue), (100, AnsweredLate)];
+    assert_eq!(reported(|_, _| {}), late);
+    assert_eq!(reported(|_, s| s.has_client_closed = true), late);
+    let gives_up = reported(|at, s| s.has_client_closed = at >= 5);
+    assert_eq!(gives_up, [(5, Failed)]);
+    let gives_up_late = reported(|at, s| s.has_client_closed = at >= 70);
+    assert_eq!(gives_up_late, [(60, Overdue), (70, Failed)]);
 }
 
 #[test]
 fn a_document_an_idle_connection_and_a_frozen_machine_prove_no_hang() {
-    assert!(reported(|at, s| s.is_bulk_upload = at < 30).is_empty());
-    assert!(reported(|_, s| s.unanswered_for = None).is_empty());
-    assert!(reported(|at, s| s.held_bytes = u32::from(at < 10)).is_empty());
+    assert_eq!(reported(|at, s| s.is_bulk_upload = at < 30), []);
+    assert_eq!(reported(|at, s| s.held_bytes = u32::from(at < 10)), []);
+    assert_eq!(reported(|_, s| s.unanswered_for = None), [(100, Answered)]);
 }
 
 #[test]
-fn an_end_counts_if_the_server_resets_or_the_client_has_waited() {
-    let unanswered = |seconds| Some(Outcome::Unanswered(Duration::from_secs(seconds)));
-    for (reason, seconds, expected) in [
-        (CloseReason::ServerAbort, 0, unanswered(0)),
-        (CloseReason::ClientAbort, 1, None),
-        (CloseReason::ClientAbort, 3, unanswered(3)),
-        (CloseReason::LeaseEnded, 9, None),
-        (CloseReason::Finished, 9, Some(Outcome::OneWay)),
+fn every_end_without_a_byte_fails_unless_the_client_expected_none() {
+    for (reason, seconds, has_client_closed, fails) in [
+        (CloseReason::ServerAbort, 0, false, true),
+        (CloseReason::Finished, 0, false, true),
+        (CloseReason::Finished, 5, true, true),
+        (CloseReason::Finished, 0, true, false),
+        (CloseReason::ClientAbort, 1, false, false),
+        (CloseReason::ClientAbort, 3, false, true),
+        (CloseReason::LeaseEnded, 9, false, false),
     ] {
-        let outcome = ReplyWatch::default().on_end(reason, &waiting(seconds));
-        assert_eq!(outcome, expected, "{reason:?}");
+        let seen = SessionEvidence {
+            has_client_closed,
+            ..waiting(seconds)
+        };
+        let outcome = ReplyWatch::default().on_end(reason, &seen);
+        assert_eq!(outcome, fails.then_some(Failed), "{reason:?} {seconds}");
     }
 }
 
 #[test]
-fn a_flood_causes_few_reports_and_hides_no_other_client() {
+fn a_flood_causes_few_reports_and_hides_no_other_kind() {
     let mut filter = ReplyFilter::default();
-    let mut admit = |ms, client: u8, outcome| {
-        filter.admit(
-            at_ms(ms),
-            (ServerId(1), 80),
-            [10, 0, 0, client].into(),
+    let mut admits = |ms, client: u8, outcome, is_trial| {
+        let seen = Exchange {
+            server: ServerId(1),
+            port: 80,
+            local: ([10, 0, 0, 100], 80).into(),
+            client: [10, 0, 0, client].into(),
             outcome,
-        )
+            began: at_ms(ms),
+        };
+        filter.admits(at_ms(ms), &seen, is_trial)
     };
-    let reset = Outcome::Unanswered(Duration::ZERO);
     assert_eq!(
-        (0..100)
-            .filter_map(|ms| admit(ms, 1, Outcome::Prompt))
-            .count(),
+        (0..99).filter(|ms| admits(*ms, 1, Answered, false)).count(),
         1
     );
-    let reports = Vec::from_iter((100..200).filter_map(|ms| admit(ms, 1, reset)));
-    assert_eq!(reports.len(), 1);
-    assert_eq!((reports[0].prompt, reports[0].replied_at), (99, at_ms(99)));
     assert_eq!(
-        (2..200)
-            .filter_map(|client| admit(200, client, reset))
-            .count(),
-        15
+        (2..99).filter(|c| admits(100, *c, Answered, false)).count(),
+        3
     );
-    assert!(admit(201, 1, Outcome::Bytes).is_some());
+    assert!(admits(101, 1, Failed, false));
+    assert!(admits(102, 99, Answered, true));
+    assert!(admits(2000, 1, Answered, false));
 }

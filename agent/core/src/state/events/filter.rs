@@ -7,6 +7,8 @@ use crate::model::{Destination, EventFilter, NotifyChannel, Severity};
 pub const SPLIT_BRAIN: &str = "split-brain";
 /// The kind of the event that reports unfinished jobs.
 pub const JOBS_CUT: &str = "jobs-cut";
+/// The kind of the event that reports the result of a repair.
+pub const REPAIR: &str = "repair";
 
 /// The names that a channel's `events` accepts, with descriptions. Event kinds are accepted too.
 pub const EVENT_NAMES: &[(&str, &str)] = &[
@@ -48,6 +50,10 @@ pub const EVENT_NAMES: &[(&str, &str)] = &[
     (
         "action-failed",
         "an action failed or its outcome is unknown, and a user must decide",
+    ),
+    (
+        REPAIR,
+        "a node has repaired its service, has failed to, or has given up",
     ),
     ("sessions-ended", "a user ended sessions"),
     ("outage", "the beginning and the end of most conditions"),
@@ -151,7 +157,7 @@ pub fn classify(what: &EventKind) -> (&str, Severity) {
         | EventKind::MemberDescribed { .. } => ("", Info),
         EventKind::Note { .. } | EventKind::Typed(_) => match what.kind() {
             "claim" => ("", Critical),
-            "active-server" | SPLIT_BRAIN | JOBS_CUT => ("", Warning),
+            "active-server" | SPLIT_BRAIN | JOBS_CUT | REPAIR => ("", Warning),
             "action-failed" | "certificate" | "dns" | "mesh" | "notify-dropped" | "same"
             | "stall" => ("", Warning),
             _ => ("", Notice),

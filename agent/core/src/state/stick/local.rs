@@ -227,7 +227,14 @@ mod tests {
     #[test]
     fn a_copy_does_not_bring_back_a_cleared_sticky_session() {
         let mut state = three_members();
-        let site = config(vec![backend("b", vec![server(1)])]);
+        let mut site = config(vec![backend("b", vec![server(1)])]);
+        site.backends[0].persistence = Some(crate::model::Persistence {
+            table: "b".into(),
+            expire: Duration::from_secs(8),
+            mask_v4: 32,
+            mask_v6: 128,
+            mode: Default::default(),
+        });
         apply_at(&mut state, Timestamp(1), configure(site));
         let batch = [binding(1, 1, 2, 2), binding(2, 1, 2, 2)];
         apply_at(&mut state, Timestamp(2), Command::Bind(batch.to_vec()));

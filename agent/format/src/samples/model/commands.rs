@@ -296,6 +296,8 @@ pub(in crate::samples) fn commands(at: RecordVersion) -> Vec<(&'static str, Stam
         ));
     }
     commands.extend(incidents::orders());
+    commands
+        .extend((at >= RecordVersion(7)).then(|| ("incident-repair", incidents::repair_order())));
     commands.extend(
         trust_orders()
             .into_iter()

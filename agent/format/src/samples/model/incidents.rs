@@ -6,6 +6,7 @@ use ha_core::state::incidents::{
     ActionOffer, Incident, IncidentCause, IncidentCommand, IncidentState, Incidents, ManualRun,
     RunGrant, RunOutcome, RunResult, RunTicket,
 };
+use ha_core::state::repairs::{Repair, ServiceFault};
 
 const TICKET: RunTicket = RunTicket {
     life: 0x1234_5678_9abc_def0,
@@ -14,6 +15,7 @@ const TICKET: RunTicket = RunTicket {
 const OFFER: ActionOffer = ActionOffer {
     idempotent: true,
     timeout: MINUTE,
+    is_service: false,
 };
 
 pub(super) fn triggers() -> Vec<Trigger> {
@@ -51,7 +53,19 @@ fn manual() -> ManualRun {
 }
 
 /// An incident in each state.
-pub(super) fn incidents() -> Incidents {
+fn repair(fault: ServiceFault) -> Repair {
+    let service = "spoc".to_owned();
+    Repair { service, fault }
+}
+
+pub(super) fn repair_order() -> Command {
+    Command::Incident(IncidentCommand::Repair {
+        run: manual(),
+        repair: repair(ServiceFault::Crashed),
+    })
+}
+
+pub(super) fn incidents(at: RecordVersion) -> Incidents {
     let ways = [
         IncidentState::Waits,
         IncidentState::Runs,
@@ -63,6 +77,8 @@ pub(super) fn incidents() -> Incidents {
     let incident = |stands| Incident {
         when: "when-0".to_owned(),
         manual: (stands == IncidentState::Dropped).then(manual),
+        repair: (stands == IncidentState::Dropped && at >= RecordVersion(7))
+            .then(|| repair(ServiceFault::Hung)),
         cause: IncidentCause {
             event: "server-down".to_owned(),
             name: "collectors/c3".to_owned(),
@@ -103,6 +119,7 @@ pub(in crate::samples) fn action_report() -> ActionReport {
         ticket: TICKET,
         offers: [("forget-jobs".to_owned(), OFFER)].into(),
         turns: (295..).zip(turns).collect(),
+        requests: Vec::new(),
     }
 }
 

@@ -130,7 +130,7 @@ pub(in crate::samples) fn state(at: RecordVersion) -> ClusterState {
         recovery: Some(recovery(at)),
         node_labels: Arc::new([(node(1), node_labels())].into()),
         hooks: Arc::new([("spoc".to_owned(), hook_turn())].into()),
-        incidents: Arc::new(incidents::incidents()),
+        incidents: Arc::new(incidents::incidents(at)),
         failovers: Arc::new(failovers()),
         planned: Arc::new(planned()),
         plans_made: 3,

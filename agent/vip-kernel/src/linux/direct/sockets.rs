@@ -26,11 +26,23 @@ const BYTES_RECEIVED: usize = 128;
 
 /// Lists the TCP connections to these ports of these virtual IPs, ordered by cookie. Handshakes
 /// count, except those of probes. The proxy's sockets and those that only wait for their timers do
-/// not.
+/// not. An unspecified address stands for all addresses of both families.
 ///
 /// # Errors
 /// The kernel lacks `CONFIG_INET_TCP_DIAG`, or the request failed.
 pub fn connections(ports: &[(IpAddr, Vec<PortRange>)]) -> io::Result<Vec<DirectConnection>> {
+    in_states(ports, STATES)
+}
+
+/// Those of the [`connections`] whose client has closed its side.
+///
+/// # Errors
+/// See [`connections`].
+pub fn closed_connections(ports: &[(IpAddr, Vec<PortRange>)]) -> io::Result<Vec<DirectConnection>> {
+    in_states(ports, FIN_RECEIVED)
+}
+
+fn in_states(ports: &[(IpAddr, Vec<PortRange>)], states: u32) -> io::Result<Vec<DirectConnection>> {
     let services = ports.iter().flat_map(|(vip, ranges)| {
         let tcp = ranges.iter().filter(|r| r.protocol == Protocol::Tcp);
         tcp.map(|r| is_service(*vip, &(r.first..=r.last)))
@@ -39,7 +51,7 @@ pub fn connections(ports: &[(IpAddr, Vec<PortRange>)]) -> io::Result<Vec<DirectC
     if services.is_empty() {
         return Ok(Vec::new());
     }
-    let list = || sock_diag::list(&mut sock_diag::open()?, STATES, &services, connection);
+    let list = || sock_diag::list(&mut sock_diag::open()?, states, &services, connection);
     let mut found = list().map_err(|error| explain("list", error))?;
     found.sort_unstable_by_key(|c| c.cookie);
     found.dedup_by_key(|c| c.cookie);

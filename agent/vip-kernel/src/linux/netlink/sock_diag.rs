@@ -195,7 +195,9 @@ pub(crate) fn has_peer(address: IpAddr) -> Vec<Comparison> {
 /// Selects the sockets whose own end is `address` with one of `ports`.
 pub(crate) fn is_service(address: IpAddr, ports: &RangeInclusive<u16>) -> Vec<Comparison> {
     let mut comparisons = has_port(ports);
-    comparisons.insert(0, is_address(INET_DIAG_BC_S_COND, address));
+    if !address.is_unspecified() {
+        comparisons.insert(0, is_address(INET_DIAG_BC_S_COND, address));
+    }
     comparisons
 }
 

@@ -6,14 +6,10 @@ use ha_core::state::trust::Access;
 use ha_proto::control::{FailedService, IncidentStatus, Problem};
 
 #[tokio::test]
-async fn a_card_offers_the_action_of_the_port_or_lists_all_services() {
+async fn a_card_offers_only_the_action_of_the_port() {
     for (role, port, expected) in [
         (Access::Operator, 5555, &["spoc\">Restart"][..]),
-        (
-            Access::Operator,
-            5022,
-            &["spoc\">&lt;Spooler&gt;", "proxy\">Proxy"],
-        ),
+        (Access::Operator, 5022, &[]),
         (Access::Viewer, 5555, &[]),
     ] {
         let agent = MockAgent::new();

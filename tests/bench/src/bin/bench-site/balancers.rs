@@ -83,7 +83,6 @@ pub fn create(nodes: u8, clients: u8, settings: Option<Settings>) -> Box<dyn Bal
     config.backends[0].settings = format!(
         r#"balance = "roundrobin"
 persistence = {{ by = "client-ip", expire = "30m", table = "devices" }}
-avoid_hung = true
 default_server = {{ warmup = "{}s" }}
 [backend.check]
 all = [{{ tcp = {CONTROLLER_PORT}, close = "rst" }}, {{ tcp = {PORT}, close = "rst" }}]

@@ -63,6 +63,7 @@ fn invalid_steps_change_nothing() {
     };
     let turn = site.incident().turn.unwrap();
     let offer = ActionOffer {
+        is_service: false,
         idempotent: true,
         timeout: Duration::ZERO,
     };

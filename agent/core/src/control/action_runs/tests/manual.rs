@@ -74,6 +74,7 @@ fn manual_run_is_never_deferred_or_moved() {
     assert!(site.is_quiet());
     let (other, ticket) = (node(1), RunTicket { life: 1, age: 0 });
     let offer = ActionOffer {
+        is_service: false,
         idempotent: true,
         timeout: Duration::ZERO,
     };

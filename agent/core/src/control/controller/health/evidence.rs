@@ -40,7 +40,7 @@ use crate::control::controller::{CheckPurpose, Event};
 use crate::routing::refusal::RefusalEvidence;
 use crate::state::{Facts, placement};
 use failures::Failure;
-use hangs::{ReplyHistory, Unanswered};
+use hangs::{Choices, Clients, Scope, Unanswered};
 use isolation::Isolation;
 use machines::{ProbeResult, Silence};
 use proven::ProvenPorts;
@@ -63,8 +63,9 @@ pub(in crate::control::controller) struct Evidence {
     /// The ports that have worked, and that their agents report as closed, and since when.
     closed: BTreeMap<(ServerId, u16), Instant>,
     proven: ProvenPorts,
-    /// For each backend, how its ports usually reply.
-    reply_histories: BTreeMap<String, BTreeMap<u16, ReplyHistory>>,
+    clients: BTreeMap<Scope, Clients>,
+    /// By backend, since the last review.
+    choices: BTreeMap<String, Choices>,
     /// The VIP owner's verdict. A former owner needs it, because it does not probe these servers.
     reported_dead: BTreeSet<ServerId>,
     reported_at: Instant,
@@ -98,7 +99,7 @@ struct ServerEvidence {
     check_passed_at: Instant,
     /// The start of the scheduled check that has no result yet.
     check_runs_since: Option<Instant>,
-    /// When each port last answered a client.
+    /// When each port's newest connection with a reply was opened.
     replied_at: BTreeMap<u16, Instant>,
     /// The first failed connect since `worked_at`, to any port. Alone it proves nothing.
     first_failed_at: Option<Instant>,
@@ -156,8 +157,11 @@ impl Evidence {
                     }
                 }
             }
-            Event::Applied(facts) if facts.config_version != cx.facts.config_version => {
-                self.note_edits(&cx.facts, facts)
+            Event::Applied(facts) => {
+                self.note_repairs(&cx.facts, facts);
+                if facts.config_version != cx.facts.config_version {
+                    self.note_edits(&cx.facts, facts);
+                }
             }
             _ => {}
         }

@@ -13,6 +13,7 @@ fn hung(is_avoided: bool, bound: Option<(u32, Timestamp)>) -> View {
     backend.on_down = OnDown::Purge;
     backend.servers[0].hang = Some(Hang {
         ports: [5022].into(),
+        failing_clients: Default::default(),
         is_enforced: is_avoided,
         avoided_since: is_avoided.then_some(Instant::ZERO),
     });
@@ -67,13 +68,13 @@ impl Loads for WithTrials {
 #[test]
 fn one_moved_client_without_sessions_tries_each_minute_and_is_not_bound() {
     let mut loads = WithTrials::default();
-    let before_hang = Timestamp(NOW.0 - 1);
+    let before_hang = Timestamp(NOW.0 - 60_001);
     for (second, bound_at, has_session, tries) in [
         (0, NOW, false, false),
         (59, NOW, false, false),
         (60, NOW, true, false),
         (60, before_hang, false, false),
-        (61, NOW, false, true),
+        (61, Timestamp(NOW.0 - 5000), false, true),
         (120, NOW, false, false),
         (121, NOW, false, true),
     ] {
@@ -95,5 +96,23 @@ fn one_moved_client_without_sessions_tries_each_minute_and_is_not_bound() {
         }
         let after_reply = binding_after_trial(CLIENT, ServerId(1), &context);
         assert_eq!(after_reply.is_none(), has_session);
+    }
+}
+
+#[test]
+fn a_failing_client_tries_another_server_and_moves_only_after_a_reply() {
+    for (shunned, port, expected) in [
+        (1, 5022, "forward 2"),
+        (1, 515, "forward 1"),
+        (9, 5022, "forward 1"),
+    ] {
+        let mut backend = backend();
+        for server in backend.servers.iter_mut().take(shunned) {
+            server.shunned_by.insert((port, CLIENT));
+        }
+        let mut script = Script::in_view(view(backend, Some((1, NOW))));
+        let steps = script.play(&[H::Arrived, SLOT, H::Connected]);
+        assert_eq!(steps[2], format!("{expected} AsBefore"));
+        assert_eq!(script.dispatch.trial.is_some(), expected == "forward 2");
     }
 }

@@ -9,7 +9,7 @@ use crate::control::controller::context::Context;
 use crate::model::OnDown;
 use crate::routing::dispatch::TURN_AROUND;
 use crate::routing::jobs::SILENCE_MAX;
-use crate::state::overlay::{Findings, Hang, Liveness};
+use crate::state::overlay::{Findings, Liveness};
 use crate::state::{Facts, placement};
 use std::collections::BTreeSet;
 
@@ -21,17 +21,8 @@ impl Evidence {
             self.judge_ports(cx, &mut found);
         }
         self.add_shared_silences(cx, &mut found);
-        for (&id, server) in &self.servers {
-            if self.owner_since.is_some() && !server.unanswered.marks.is_empty() {
-                let place = placement::of(&cx.facts, id);
-                let hang = Hang {
-                    ports: server.unanswered.marks.keys().copied().collect(),
-                    is_enforced: place
-                        .is_some_and(|p| !self.replacements(&cx.facts, &p).is_empty()),
-                    avoided_since: server.unanswered.avoided_since,
-                };
-                found.hangs.insert(id, hang);
-            }
+        if self.owner_since.is_some() {
+            self.add_hangs(&mut found);
         }
         for &node in cx.facts.members.keys().filter(|n| cx.is_shutting_down(**n)) {
             let servers = placement::all(&cx.facts).filter(|place| cx.facts.hosts(node, place));

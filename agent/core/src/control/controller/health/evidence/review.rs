@@ -9,12 +9,13 @@ use crate::base::time::Instant;
 use crate::control::availability::{REPEAT_ABOVE, gets_clients};
 use crate::control::controller::context::Context;
 use crate::control::controller::{Action, CheckPurpose};
-use crate::model::AdminState;
 use crate::model::check::{Probe, ProbeOrigin};
+use crate::model::{AdminState, Protocol};
 use crate::routing::view::Routes;
 use crate::state::Facts;
 use crate::state::placement::{self, Placement};
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -207,8 +208,11 @@ impl Evidence {
             self.servers
                 .retain(|id, _| placement::of(facts, *id).is_some());
             Arc::make_mut(&mut self.serving.servers).retain(|id, _| self.servers.contains_key(id));
-            self.reply_histories
-                .retain(|backend, _| !facts.frontends_of(backend).is_empty());
+            let is_served = |local: &SocketAddr| after.frontend_at(Protocol::Tcp, *local).is_some();
+            self.clients.retain(|(local, own), _| {
+                is_served(local) && own.is_none_or(|id| self.servers.contains_key(&id))
+            });
+            Arc::make_mut(&mut self.serving.judged).retain(is_served);
             self.proven.forget_unused(facts);
         }
         for (i, backend) in after.backends.iter().enumerate() {

@@ -21,7 +21,7 @@ use crate::control::controller::{Action, CheckPurpose};
 use crate::model::check::ProbeOrigin;
 use crate::state::overlay::{Findings, Liveness};
 use crate::state::placement::{self, Placement};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -49,6 +49,8 @@ pub struct SharedServer {
     pub hangs: BTreeMap<u16, (Duration, Duration)>,
     /// New connections avoid the server, because it hangs.
     pub is_avoided: bool,
+    /// The marked ports that justify a restart.
+    pub confirmed_ports: BTreeSet<u16>,
     pub liveness: Liveness,
 }
 
@@ -118,6 +120,7 @@ impl Evidence {
                     .insert(port, (now - mark.start, now - mark.end));
             }
             server.is_avoided = known.unanswered.avoided_since.is_some();
+            server.confirmed_ports = known.unanswered.confirmed_ports(now);
         }
         let has_failure = !servers.is_empty();
         for (&id, &liveness) in &found.liveness {
@@ -155,6 +158,26 @@ impl Evidence {
         let legacy = self.current_legacy(cx)?;
         let is_news = legacy.evidence.tenure != tenure && !legacy.evidence.servers.is_empty();
         is_news.then(|| legacy.evidence.aged(now - legacy.received_at))
+    }
+
+    /// The ports of this node's machine whose hang the VIP owner has confirmed.
+    pub fn own_confirmed_ports(&self, cx: &Context<'_>) -> BTreeSet<u16> {
+        // A message from before a failover may be outdated.
+        let legacy = self
+            .legacy
+            .as_ref()
+            .filter(|legacy| self.now < legacy.received_at + PERMIT);
+        let mut ports = BTreeSet::new();
+        for place in placement::all(&cx.facts).filter(|place| cx.facts.hosts(cx.settings.me, place))
+        {
+            if self.owner_since.is_some() {
+                let known = self.servers.get(&place.id).into_iter();
+                ports.extend(known.flat_map(|known| known.unanswered.confirmed_ports(self.now)));
+            } else if let Some(shared) = legacy.and_then(|l| l.evidence.servers.get(&place.id)) {
+                ports.extend(&shared.confirmed_ports);
+            }
+        }
+        ports
     }
 
     pub(super) fn on_shared(&mut self, evidence: &SharedEvidence) {
@@ -260,11 +283,11 @@ impl Evidence {
         for (&port, &(first, last)) in &shared.hangs {
             let mark = at.saturating_sub(first)..at.saturating_sub(last);
             if server.replied_at.get(&port) < Some(&mark.start) {
-                server.unanswered.continue_mark(port, mark);
+                server.unanswered.mark(port, mark);
             }
         }
         if shared.is_avoided && !server.unanswered.marks.is_empty() {
-            server.unanswered.avoided_since.get_or_insert(now);
+            server.unanswered.may_avoid = true;
         }
         if let Some(node) = place.node_id()
             && shared.liveness == Liveness::MayBeCold

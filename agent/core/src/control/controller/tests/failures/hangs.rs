@@ -4,61 +4,97 @@ use super::*;
 use crate::routing::replies::{Exchange, Outcome};
 use crate::routing::usability::Usability;
 use crate::routing::view::Routes;
-
-const RESET: Outcome = Outcome::Unanswered(Duration::ZERO);
+use Outcome::{Answered, AnsweredLate, Failed, Overdue};
 
 impl Site {
-    /// The servers have `avoid_hung`, and have answered this many requests promptly.
-    pub(super) fn with_replies(count: usize) -> Site {
+    /// The first server has answered the clients 1 and 2, and the second 3 and 4.
+    pub(super) fn with_replies() -> Site {
         let mut site = Site::new(Source::default());
-        let mut config = crate::model::ClusterConfig::clone(&site.0.c.facts().config);
-        config.backends[0].avoid_hung = true;
-        site.0.applied(configure(config));
-        for _ in 0..count {
-            site.exchange(1, 99, Outcome::Prompt);
-        }
+        site.answer(0, &[1, 2]);
+        site.answer(1, &[3, 4]);
         site
     }
 
-    pub(super) fn exchange(&mut self, server: usize, client: u8, outcome: Outcome) {
+    /// The first server has failed its clients, and the second has answered them.
+    pub(super) fn with_hang() -> Site {
+        let mut site = Site::with_replies();
+        site.fail(0, &[1, 2, 1]);
+        site.answer(1, &[1, 2]);
+        site
+    }
+
+    fn exchange(&mut self, server: usize, client: u8, outcome: Outcome, age_ms: u64) {
         self.run(100);
-        let is_reply = !matches!(outcome, Outcome::Unanswered(_) | Outcome::OneWay);
         self.0.feed(Event::Exchange(Exchange {
             server: SERVERS[server],
             port: CHECKED,
+            local: ([10, 0, 0, 100], CHECKED).into(),
             client: [10, 0, 7, client].into(),
             outcome,
-            prompt: (outcome == Outcome::Prompt).into(),
-            replied_at: if is_reply { self.now() } else { Instant::ZERO },
+            began: at(self.0.now - age_ms),
         }));
     }
 
+    pub(super) fn answer(&mut self, server: usize, clients: &[u8]) {
+        for &client in clients {
+            self.exchange(server, client, Answered, 0);
+        }
+    }
+
     /// The server resets one request of each client, 5 s apart.
-    pub(super) fn fail(&mut self, server: usize, clients: &[u8]) {
+    fn fail(&mut self, server: usize, clients: &[u8]) {
         for &client in clients {
             self.run(5000);
-            self.exchange(server, client, RESET);
+            self.exchange(server, client, Failed, 0);
         }
     }
 
     /// For each marked server, whether it is avoided.
     pub(super) fn marks(&mut self) -> [Option<bool>; 2] {
-        self.run(300);
+        self.run(600);
         let hangs = self.0.c.overlay().findings.hangs;
         SERVERS.map(|id| Some(hangs.get(&id)?.avoided_since.is_some()))
     }
+
+    /// The clients that should pass the first server over.
+    fn searching(&mut self) -> usize {
+        self.run(600);
+        let shunned_by = self.0.c.overlay().findings.shunned_by;
+        shunned_by
+            .get(&SERVERS[0])
+            .map_or(0, |clients| clients.len())
+    }
+
+    fn justifies_restart(&self) -> bool {
+        let shared = self.0.c.shared_evidence(self.now()).unwrap();
+        shared
+            .servers
+            .values()
+            .any(|s| !s.confirmed_ports.is_empty())
+    }
+}
+
+#[test]
+fn a_mark_needs_the_reply_of_another_server() {
+    let mut site = Site::with_replies();
+    site.fail(0, &[1, 2]);
+    assert_eq!(site.searching(), 0);
+    site.fail(0, &[1]);
+    assert_eq!((site.searching(), site.marks()), (2, [None, None]));
+    site.answer(1, &[1, 2]);
+    assert_eq!(site.marks(), [Some(true), None]);
+    assert!(site.justifies_restart());
 }
 
 #[test]
 fn a_mark_ends_with_a_reply_a_restart_or_five_idle_minutes() {
     let ends: [fn(&mut Site); 3] = [
-        |site| site.exchange(0, 1, Outcome::Bytes),
+        |site| site.answer(0, &[1]),
         |site| site.report_closed(&SERVERS[..1], CHECKED),
         |site| _ = site.run(10_000),
     ];
     for end in ends {
-        let mut site = Site::with_replies(5);
-        site.fail(0, &[1, 2, 1]);
+        let mut site = Site::with_hang();
         site.run(290_000);
         assert_eq!(site.marks(), [Some(true), None]);
         assert_eq!(site.outage(), None);
@@ -68,84 +104,141 @@ fn a_mark_ends_with_a_reply_a_restart_or_five_idle_minutes() {
 }
 
 #[test]
-fn one_client_a_burst_or_a_port_without_prompt_replies_raises_no_mark() {
-    let cases: [fn(&mut Site); 4] = [
-        |site| site.fail(0, &[1; 9]),
-        |site| (1..9).for_each(|client| site.exchange(0, client, RESET)),
+fn a_late_reply_on_an_old_connection_and_a_scanner_hide_no_hang() {
+    let mut site = Site::with_replies();
+    site.run(20_000);
+    for _ in 0..3 {
+        site.fail(0, &[66]);
+        site.answer(0, &[1, 2]);
+    }
+    site.fail(0, &[1, 2]);
+    site.exchange(0, 9, Answered, 8000);
+    site.fail(0, &[66, 1]);
+    site.answer(1, &[1, 2]);
+    assert_eq!(site.marks(), [Some(true), None]);
+}
+
+#[test]
+fn the_only_client_of_a_server_marks_it_but_justifies_no_restart() {
+    let mut site = Site::new(Source::default());
+    site.answer(0, &[1, 1, 1]);
+    site.fail(0, &[1, 1, 1]);
+    site.answer(1, &[1]);
+    assert_eq!(site.marks(), [Some(true), None]);
+    assert!(!site.justifies_restart());
+}
+
+#[test]
+fn quiet_hours_with_broken_or_slow_clients_raise_nothing() {
+    let cases: [fn(&mut Site); 7] = [
+        // They have never been answered, as with an old TLS version.
+        |site| (0..8).for_each(|round| site.fail(round % 2, &[7, 8, 7, 8])),
+        // One known client has broken.
+        |site| (0..8).for_each(|round| site.fail(round % 2, &[1; 4])),
+        // Two have, and others were served while they failed everywhere.
         |site| {
-            site.exchange(0, 9, Outcome::OneWay);
-            site.fail(0, &[1, 2, 3]);
+            for round in 0..8 {
+                site.fail(round % 2, &[1, 2, 1, 2]);
+                if round < 3 {
+                    site.answer(1, &[3]);
+                }
+            }
         },
+        // A restart that no check has seen.
         |site| {
-            *site = Site::with_replies(0);
-            site.fail(0, &[1, 2, 3]);
+            (1..9).for_each(|client| site.exchange(0, client, Failed, 0));
+            site.answer(1, &[1, 2]);
+        },
+        // A scanner has had replies, and a later probe gets one elsewhere.
+        |site| {
+            site.run(400_000);
+            site.answer(0, &[66; 4]);
+            site.fail(0, &[66; 4]);
+            site.answer(1, &[66]);
+        },
+        // Two terminals usually mix requests with one-way messages.
+        |site| {
+            for server in [0, 1] {
+                site.fail(0, &[1, 2, 1, 2]);
+                site.answer(server, &[1, 2]);
+            }
+        },
+        // Slow reports.
+        |site| {
+            site.run(70_000);
+            for outcome in [Overdue, AnsweredLate] {
+                (1..3).for_each(|client| site.exchange(0, client, outcome, 60_000));
+            }
         },
     ];
     for (i, case) in cases.into_iter().enumerate() {
-        let mut site = Site::with_replies(5);
+        let mut site = Site::with_replies();
         case(&mut site);
-        assert_eq!(site.marks(), [None, None], "case {i}");
+        assert_eq!(
+            (site.marks(), site.outage()),
+            ([None, None], None),
+            "case {i}"
+        );
     }
 }
 
 #[test]
-fn broken_clients_neither_mark_a_port_nor_hide_its_hang() {
-    let mut site = Site::with_replies(20);
-    for _ in 0..9 {
-        site.fail(0, &[1, 2]);
-        site.exchange(0, 3, Outcome::Prompt);
-    }
-    site.fail(0, &[1, 2, 1, 2]);
-    assert_eq!(site.marks(), [None, None]);
-    site.fail(0, &[3, 4, 3]);
-    assert_eq!(site.marks(), [Some(true), None]);
-}
-
-#[test]
-fn a_hang_of_all_is_an_outage_until_its_last_request_and_its_end_moves_nobody() {
-    let mut site = Site::with_replies(5);
-    site.fail(0, &[1, 2, 1]);
-    site.fail(1, &[3]);
+fn a_hang_of_all_is_an_outage_from_its_first_failure_and_its_end_moves_nobody() {
+    let mut site = Site::with_replies();
+    site.fail(0, &[1]);
     let first = site.now();
-    site.fail(1, &[4, 3]);
+    site.fail(0, &[2]);
+    site.fail(1, &[3]);
+    assert_eq!(site.marks(), [None, None], "one client has not asked yet");
+    site.fail(1, &[4]);
     let last = site.now();
     assert_eq!(site.marks(), [Some(false); 2]);
     assert_eq!(site.outage(), Some(Availability::Hung(first..last)));
-    assert!(!site.0.c.overlay().findings.has_enforced_hang(SERVERS[1]));
-    site.exchange(0, 1, Outcome::Prompt);
+    assert!(!site.justifies_restart());
+    site.answer(0, &[1]);
     assert_eq!(site.marks(), [None, Some(false)]);
     assert_eq!(site.outage(), None);
-}
 
-#[test]
-fn two_clients_that_marked_one_server_do_not_mark_the_next_alone() {
-    let mut site = Site::with_replies(5);
-    site.fail(0, &[1, 2, 1]);
-    site.fail(1, &[1, 2, 1, 2]);
-    assert_eq!(site.marks(), [Some(true), None]);
-    site.fail(1, &[3]);
-    assert_eq!(site.marks(), [Some(false); 2]);
-}
-
-#[test]
-fn the_late_replies_after_a_hang_do_not_hide_the_next_one() {
-    let mut site = Site::with_replies(5);
-    site.fail(0, &[1, 2, 1]);
-    (10..20).for_each(|client| site.exchange(0, client, Outcome::LongPoll));
-    assert_eq!(site.marks(), [None, None]);
-    site.fail(0, &[1, 2, 1]);
-    assert_eq!(site.marks(), [Some(true), None]);
-}
-
-#[test]
-fn a_rebooting_server_sends_no_client_to_a_hung_one_that_is_not_yet_avoided() {
-    let mut site = Site::with_replies(5);
-    site.fail(0, &[1, 2, 1]);
-    site.fail(1, &[3, 4, 3]);
-    site.exchange(0, 1, Outcome::Prompt);
-    assert_eq!(site.marks(), [None, Some(false)]);
+    // A rebooting server sends no client to the hung one.
     let mut overlay = site.0.c.overlay();
     overlay.findings.restarting.insert(SERVERS[0]);
     let routes = Routes::from_facts(site.0.c.facts(), &overlay);
     assert_eq!(routes.usabilities()[&SERVERS[0]], Usability::Serving);
+}
+
+#[test]
+fn a_server_that_still_hangs_after_a_hang_of_all_is_avoided() {
+    let mut site = Site::with_replies();
+    for round in 0..4 {
+        site.fail(round % 2, &[1, 2, 3, 4]);
+    }
+    site.answer(0, &[1]);
+    site.fail(1, &[3, 4, 3]);
+    site.answer(0, &[3, 4]);
+    assert_eq!(site.marks(), [None, Some(true)]);
+}
+
+#[test]
+fn an_overloaded_server_and_clients_that_rarely_ask_hide_no_hang() {
+    let mut site = Site::with_replies();
+    site.fail(0, &[1, 2]);
+    site.answer(0, &[1, 2]);
+    for _ in 0..4 {
+        site.run(200_000);
+        site.fail(0, &[1, 2]);
+    }
+    assert_eq!(site.searching(), 2);
+    site.answer(1, &[1, 2]);
+    assert_eq!(site.marks(), [Some(true), None]);
+}
+
+#[test]
+fn a_hang_of_all_takes_a_minute_while_a_recent_client_has_not_asked() {
+    let mut site = Site::with_replies();
+    for round in 0..6 {
+        site.fail(round % 2, &[1, 3]);
+        assert_eq!(site.marks(), [None, None]);
+    }
+    site.fail(0, &[1]);
+    assert_eq!(site.marks(), [Some(false); 2]);
 }

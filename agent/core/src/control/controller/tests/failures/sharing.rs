@@ -1,7 +1,6 @@
 //! Tests of how a node continues from another owner's evidence.
 
 use super::*;
-use crate::routing::replies::Outcome;
 use crate::state::overlay::Liveness;
 
 impl Site {
@@ -28,7 +27,7 @@ impl Site {
 
     /// A standby that has just heard the owner, and whose clock is ahead of a new site's.
     fn standby() -> Site {
-        let mut site = Site::with_replies(0);
+        let mut site = Site::new(Source::default());
         site.run(60_000);
         site.follow();
         site.0.wait(30_000);
@@ -119,13 +118,13 @@ fn a_standby_passes_the_evidence_to_an_owner_that_has_restarted() {
 
 #[test]
 fn the_next_owner_avoids_a_hung_server_until_it_replies() {
-    let mut owner = Site::with_replies(5);
-    owner.fail(0, &[1, 2, 1]);
+    let mut owner = Site::with_hang();
+    owner.marks();
     let mut next = Site::standby();
     next.receive(&owner.shared());
     next.take_over();
     assert_eq!(next.marks(), [Some(true), None]);
-    next.exchange(0, 1, Outcome::Prompt);
+    next.answer(0, &[1]);
     next.receive(&owner.shared());
     assert_eq!(next.marks(), [None, None]);
 }
