@@ -1,6 +1,7 @@
 //! Tests of administration: setup, membership, configuration, restarts, backups and permissions.
 
 mod address_change;
+mod agreement;
 mod backup;
 mod browser;
 mod ca_rotation;
