@@ -19,6 +19,16 @@ pub(super) const PATIENCE: u64 = 5000;
 pub(super) const RETURNS_WITHIN: u64 = 90_000;
 
 impl Setup {
+    /// A hang of all servers is uncertain for a minute, because a visitor that does not ask again
+    /// might have been served.
+    pub(super) fn hang_doubted_for(&self) -> u64 {
+        if self.event == SiteEvent::UnseenHangOfAll {
+            millis(OVERDUE_AFTER)
+        } else {
+            0
+        }
+    }
+
     /// Each port needs its own evidence, and real devices poll one port.
     pub(super) fn polled_port(&self) -> (u16, usize) {
         let mut ports = self.ports().into_iter();
@@ -55,9 +65,7 @@ pub(super) async fn play(site: &Site, event: SiteEvent, node: usize) {
     let expected = BTreeMap::from_iter(hung.iter().map(|node| (*node, severity)));
     let began_at = now();
     hung.iter().for_each(|node| site.begin(*node, trouble));
-    // A visitor that does not ask again might have been served.
-    let doubted_for = if is_total { millis(OVERDUE_AFTER) } else { 0 };
-    world_ms(site.setup.bound(Cause::HungApplication) + doubted_for).await;
+    world_ms(site.setup.bound(Cause::HungApplication) + site.setup.hang_doubted_for()).await;
     expect_alerts(site, &expected);
     if is_total && !site.with(|m| m.history.has_outage(began_at + PATIENCE..now() - PATIENCE)) {
         site.violate("hang: the history lacks the outage".to_owned());

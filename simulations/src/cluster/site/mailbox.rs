@@ -131,7 +131,7 @@ pub(super) fn check_faults(site: &Site) {
             }
             fault
                 .witnessed_for
-                .contains(&MAILED_AFTER)
+                .contains(&(MAILED_AFTER + site.setup.hang_doubted_for()))
                 .then_some(fault.is_mailed)
         });
         match verdict {
