@@ -10,12 +10,14 @@
 
 use crate::base::id::NodeId;
 use crate::base::time::{Instant, Timestamp};
+use crate::control::availability::port_of_subject;
 use crate::control::emptying::{OpenSession, SessionState};
 use crate::control::tickle::ClientConnection;
 use crate::model::{PortRange, Protocol};
 use crate::routing::jobs::{BULK_BYTES, JOB_SHOWS_WITHIN, JobCount};
 use crate::routing::replies::RAW_PRINTING;
 use crate::state::Facts;
+use crate::state::events::condition::ConditionKind;
 use crate::state::incidents::{IncidentCommand, ManualRun};
 use crate::state::placement::{self, Placement};
 use crate::state::repairs::{Repair, ServiceFault};
@@ -91,7 +93,13 @@ pub fn is_admitted(facts: &Facts, node: NodeId, step: &IncidentCommand, now: Tim
 fn recovery(facts: &Facts, me: NodeId, service: &Repairable) -> Option<IncidentCommand> {
     let mut repairs = facts.repairs_of(me, &service.name);
     let (number, _) = repairs.find(|(_, incident)| incident.is_abandoned_repair())?;
-    Some(IncidentCommand::Over { number })
+    // A hang is confirmed only for a while after each trial, but its alert lasts.
+    let alerts = facts.open_notes(ConditionKind::ServerHung).into_keys();
+    let still_hangs = alerts.filter_map(port_of_subject).any(|(server, port)| {
+        let place = placement::named(facts, server);
+        service.ports.contains(&port) && place.is_some_and(|place| facts.hosts(me, &place))
+    });
+    (!still_hangs).then_some(IncidentCommand::Over { number })
 }
 
 /// Whether a start on this node could add a second active server.
@@ -163,8 +171,10 @@ pub fn count_proxied_jobs<'a>(
         let port = place.and_then(|place| place.server.port);
         let port = port.unwrap_or(session.connection.vip.port());
         let has_document = session.bytes_in >= u64::from(BULK_BYTES);
+        // A download continues on a connection from before the hang.
+        let is_large = has_document || session.progress >= u64::from(BULK_BYTES);
         let is_job = match session.state {
-            SessionState::Job => has_document || !has_requests(hung, port),
+            SessionState::Job => is_large || !has_requests(hung, port),
             SessionState::Unanswered => has_document,
             SessionState::Idle => false,
         };

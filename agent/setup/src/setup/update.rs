@@ -80,6 +80,9 @@ pub(super) fn run(
         if let Err(error) = restarted {
             // The next run must find its work undone.
             std::fs::write(path, old_text).map_err(about(path))?;
+            if service::start().is_err() {
+                note("warning: the agent is not running: start the service ha-agent");
+            }
             return Err(SystemError::from(error).into());
         }
     }

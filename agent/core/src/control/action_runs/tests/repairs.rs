@@ -1,12 +1,17 @@
 //! Tests of the repairs that nodes request, and of triggers with a service action.
 
 use super::*;
+use crate::control::emptying::{OpenSession, Path, SessionState};
 use crate::control::repair::RunState::{Crashed, Other, Running};
-use crate::control::repair::{LocalSocket, Repairable, RunState, is_local_job, next_step};
+use crate::control::repair::{
+    LocalSocket, Repairable, RunState, count_proxied_jobs, is_local_job, next_step,
+};
 use crate::control::tickle::ClientConnection;
 use crate::model::AdminState;
+use crate::model::Severity;
 use crate::state::command::{AdminChange, AdminTarget};
 use crate::state::events::EventKind;
+use crate::state::events::condition::{ConditionKind, ConditionNote};
 use crate::state::events::filter::REPAIR;
 
 const PORT: u16 = 5022;
@@ -145,4 +150,51 @@ fn the_service_action_of_a_trigger_runs_only_on_the_failed_node() {
     site.silent.clear();
     site.one(RunOutcome::Done);
     assert_eq!(site.begun[0].0, node(3));
+}
+
+#[test]
+fn a_document_in_either_direction_is_a_job_and_a_small_request_is_none() {
+    let site = site(Vec::new());
+    for (port, state, bytes_in, progress, expected) in [
+        (PORT, SessionState::Job, 300, 300, 0),
+        (PORT, SessionState::Job, 300, 90_000, 1),
+        (PORT, SessionState::Unanswered, 90_000, 90_000, 1),
+        (PORT, SessionState::Idle, 90_000, 90_000, 0),
+        (515, SessionState::Job, 300, 300, 1),
+    ] {
+        let (vip, client) = (([10, 0, 0, 100], port), ([10, 9, 9, 9], 40_000));
+        let session = OpenSession {
+            connection: ClientConnection::new(vip.into(), client.into()),
+            path: Path::Proxy,
+            server: Some(ServerId(2)),
+            began: None,
+            state,
+            bytes_in,
+            progress,
+        };
+        let count = count_proxied_jobs(&site.state.facts, [&session].into_iter(), &[PORT].into());
+        assert_eq!(count.jobs, expected, "{session:?}");
+    }
+}
+
+#[test]
+fn a_hung_service_stays_abandoned_between_its_trials() {
+    let mut site = site(Vec::new());
+    for _ in 0..2 {
+        assert!(site.watch(2, Running, &[PORT]));
+        site.one(RunOutcome::Done);
+        site.later(60);
+    }
+    assert!(site.watch(2, Running, &[PORT]) && site.incident().is_abandoned_repair());
+    for has_ended in [false, true] {
+        let note = ConditionNote {
+            kind: ConditionKind::ServerHung,
+            subject: "b/s2:5022",
+            severity: Severity::Warning,
+            has_ended,
+            text: "",
+        };
+        site.apply(Command::Record(note.to_event())).unwrap();
+        assert_eq!(site.watch(2, Running, &[]), has_ended);
+    }
 }

@@ -402,12 +402,19 @@ impl Evidence {
                 .is_some_and(|r| r.fault == ServiceFault::Hung);
             let has_ended = incident.stands == IncidentState::Done
                 && earlier.is_some_and(|earlier| earlier.stands != incident.stands);
-            let Some(run) = incident.manual.as_ref().filter(|_| is_restart && has_ended) else {
+            let Some(run) = incident.manual.as_ref().filter(|_| has_ended) else {
                 continue;
             };
             let now = self.now;
             for place in placement::all(after).filter(|place| after.hosts(run.node, place)) {
-                self.server(place.id).unanswered.start_over(now);
+                let unanswered = &mut self.server(place.id).unanswered;
+                // Any other action may have restarted it too, so the proof for a restart begins again.
+                for doubt in unanswered.doubts.values_mut() {
+                    doubt.known_witnesses.clear();
+                }
+                if is_restart {
+                    unanswered.start_over(now);
+                }
                 self.publish(after, &place, self.gets_clients(place.id));
             }
         }
