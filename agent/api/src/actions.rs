@@ -47,7 +47,7 @@ pub(crate) fn incident_statuses(facts: &Facts) -> Vec<pb::IncidentStatus> {
 }
 
 /// A member's action report, if the member is reachable.
-fn action_report(snapshot: &ControllerStatus, node: NodeId) -> Option<&ActionReport> {
+pub(crate) fn action_report(snapshot: &ControllerStatus, node: NodeId) -> Option<&ActionReport> {
     let report = snapshot.reachable_report(node);
     report
         .map(|r| &r.details.runs)
@@ -56,20 +56,19 @@ fn action_report(snapshot: &ControllerStatus, node: NodeId) -> Option<&ActionRep
 
 pub(crate) fn trigger_statuses(facts: &Facts, snapshot: &ControllerStatus) -> Vec<pb::WhenStatus> {
     let status = |when: &Trigger| {
-        let able = |action: &str| -> Vec<String> {
-            let able = runners(facts, when, action, |node| action_report(snapshot, node));
-            let able = able.into_iter().map(|(node, ..)| facts.node_name(node));
-            able.collect()
-        };
+        let examples = examples(facts, when);
+        let subject = examples.first().map_or("", |example| &example.name);
+        let reported = |node| action_report(snapshot, node);
+        let able = runners(facts, when, &when.action, subject, reported);
         pb::WhenStatus {
             name: when.name.clone(),
             on: when.on.to_string(),
             action: when.action.clone(),
             undo: when.undo.clone().unwrap_or_default(),
             dry_run: when.dry_run,
-            nodes: able(&when.action),
+            nodes: Vec::from_iter(able.iter().map(|(node, ..)| facts.node_name(*node))),
             trouble: obstacle(facts, snapshot, when).unwrap_or_default(),
-            examples: examples(facts, when),
+            examples,
         }
     };
     facts.config.triggers.iter().map(status).collect()
@@ -79,7 +78,7 @@ pub(crate) fn trigger_statuses(facts: &Facts, snapshot: &ControllerStatus) -> Ve
 fn obstacle(facts: &Facts, snapshot: &ControllerStatus, when: &Trigger) -> Option<String> {
     let mut actions = std::iter::once(&when.action).chain(&when.undo);
     let lacks =
-        |a: &&String| runners(facts, when, a, |node| action_report(snapshot, node)).is_empty();
+        |a: &&String| runners(facts, when, a, "", |node| action_report(snapshot, node)).is_empty();
     let action = actions.find(lacks)?;
     let label = when.label.as_ref();
     let label = label.map_or_else(String::new, |l| format!(" with the label {l}"));
@@ -161,11 +160,13 @@ pub(crate) fn incident_warnings(facts: &Facts, snapshot: &ControllerStatus) -> V
     let abandoned = facts
         .incidents
         .open
-        .iter()
-        .filter(|(_, i)| i.is_abandoned_repair());
-    for (number, incident) in abandoned {
+        .values()
+        .filter(|i| i.is_abandoned_repair());
+    for incident in abandoned {
         let report = incident.repair_report().unwrap_or_default();
-        found.push(format!("{report}: check the service on that machine, or dismiss this with `ha-cli actions forget {number}`"));
+        found.push(format!(
+            "{report}: check the service on that machine. This warning ends when it works again"
+        ));
     }
     let open = facts.incidents.open.iter();
     for (number, i) in open.filter(|(_, i)| i.manual.is_none()) {

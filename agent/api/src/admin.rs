@@ -8,7 +8,7 @@ pub(crate) mod sessions;
 pub(crate) mod sticky;
 
 use crate::actions::hooks::resume_hook;
-use crate::actions::{incident_command, manual_run_command};
+use crate::actions::{action_report, incident_command, manual_run_command};
 use crate::context::{Context, Destination};
 use crate::error::{RequestError, rejection_error};
 use crate::trust::message_reply;
@@ -388,13 +388,14 @@ pub(crate) async fn adjust(
         Some(What::IncidentRetry(_) | What::IncidentForget(_)) => {
             adjust_other(cx, &r, incident_command(&r)?).await
         }
-        Some(What::RunAction(_)) => {
+        Some(What::RunAction(ref action)) => {
+            let action = action.clone();
             let node = cx.find_member(&r.target)?;
             let earlier = cx.earlier_result(cx.env.clock.wall(), r.asked.as_ref());
             let mut r = r;
             if r.interrupts && !r.force && earlier.is_none() {
                 guard_last_server(cx, &AdminTarget::Node(node.id), Some(&r.lock)).await?;
-                r.force = is_repair(cx, node.id, &r.lock).await;
+                r.force = is_repair(cx, node.id, &action, &r.lock).await;
             }
             adjust_other(cx, &r, manual_run_command(&r, node.id)?).await
         }
@@ -402,14 +403,20 @@ pub(crate) async fn adjust(
     }
 }
 
-/// Whether a restart on `node` is refused only because of work on another node, although a server
-/// of `node` has failed. The restart leaves the quorum alone, and the wait would prolong the fault.
-async fn is_repair(cx: &Context, node: NodeId, lock: &str) -> bool {
+/// Whether a service action is refused only because of work on another node, although a server of
+/// `node` has failed. The action leaves the quorum alone, and the wait would prolong the fault.
+async fn is_repair(cx: &Context, node: NodeId, action: &str, lock: &str) -> bool {
     let facts = cx.consensus.facts();
     let turn = facts.check_turn(&AdminTarget::Node(node), lock, cx.env.clock.wall());
     let usabilities = Routes::from_facts(&facts, &cx.overlay().await).usabilities();
     let mut own = placement::on_node(&facts, node).filter_map(|place| usabilities.get(&place.id));
+    let status = cx.controller_status(cx.env.clock.now()).await.ok();
+    let report = status
+        .as_ref()
+        .and_then(|status| action_report(status, node));
+    let offer = report.and_then(|report| report.offers.get(action));
     turn.is_err()
+        && offer.is_some_and(|offer| offer.is_service)
         && facts.admin_of(node) == AdminState::Ready
         && own.any(|usability| usability.fails() || *usability == Usability::Down)
 }

@@ -201,8 +201,11 @@ impl<R: Runtime> Driver<R> {
         );
         let now = self.env.clock.now();
         self.recorder.on_event(now, &event);
+        let next_owner = &self.consensus.carry_over().next_owner;
+        if let Some(node) = event.sender() {
+            next_owner.on_heard(now, node);
+        }
         if let Some(node) = event.possible_owner() {
-            let next_owner = &self.consensus.carry_over().next_owner;
             next_owner.on_owner_heard(now, node, &self.consensus);
         }
         let history = self.consensus.history();

@@ -57,6 +57,8 @@ fn a_restored_cluster_keeps_its_identity() {
             "its disk",
         ])
         .expect("maintenance");
+    std::thread::sleep(Duration::from_secs(5));
+    let backed_up_at = ha_tests::sys::wall();
     cluster
         .cli(&["backup", &file, "--passphrase-file", &phrase])
         .expect("a backup");
@@ -126,6 +128,11 @@ fn a_restored_cluster_keeps_its_identity() {
     );
     let text = cluster.cli(&["status"]).expect("a status");
     assert!(!text.contains("was recovered on"), "all are back: {text}");
+    let periods = cluster.outages_at(1).services.remove(0).periods;
+    let unknown = periods.iter().find(|period| period.is_unknown);
+    let known_until = Duration::from_millis(unknown.expect("the time of the loss").start_ms);
+    let lost = backed_up_at.saturating_sub(known_until);
+    assert!(lost < Duration::from_secs(2), "{lost:?}: {periods:?}");
     let (program, client) = (cli_program(), cluster.topology().client(1));
     client
         .run(&[&program, "--context", &context, "status"], BOUND)

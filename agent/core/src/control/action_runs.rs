@@ -20,9 +20,9 @@ use crate::control::repair::is_admitted;
 use crate::model::{Trigger, TriggerCondition};
 use crate::state::Facts;
 use crate::state::incidents::{
-    ActionOffer, INCIDENTS_MAX, Incident, IncidentCause, IncidentCommand, IncidentState,
-    ObservedHealth, RunOutcome, RunResult, RunTicket, START_TIMEOUT, is_expired_manual_run,
-    is_known, is_over, observed_health_at, one_line, when,
+    ActionOffer, INCIDENTS_MAX, Incident, IncidentCommand, IncidentState, OUTPUT_MAX,
+    ObservedHealth, RunOutcome, RunResult, RunTicket, SERVER_DOWN, START_TIMEOUT,
+    is_expired_manual_run, is_known, is_over, observed_health_at, one_line, when,
 };
 use crate::state::placement::{self, Placement};
 use crate::state::repairs::Repair;
@@ -57,6 +57,12 @@ impl ActionReport {
     #[must_use]
     pub fn bounded(mut self) -> Self {
         self.requests.truncate(INCIDENTS_MAX);
+        self.requests.retain(|step| match step {
+            IncidentCommand::Repair { run, repair } => {
+                run.action.len().max(repair.service.len()) <= OUTPUT_MAX
+            }
+            other => matches!(other, IncidentCommand::Over { .. }),
+        });
         while self.offers.len() > INCIDENTS_MAX {
             self.offers.pop_last();
         }
@@ -188,13 +194,14 @@ fn begin<'a>(
     if now < incident.since + backoff(incident.tries) {
         return None;
     }
-    let mut runners = runners(facts, when, incident.action(facts)?, reported);
-    if let Some((node, place)) = failed_server(facts, when, &incident.cause)
-        && runners.iter().any(|(.., offer)| offer.is_service)
+    let subject = &incident.cause.name;
+    let action = incident.action(facts)?;
+    let capable = runners(facts, when, action, "", reported);
+    if let Some((node, place)) = failed_server(facts, when, subject)
+        && capable.iter().any(|(.., offer)| offer.is_service)
     {
-        // On any other node, and after the server's return, the action would restart a healthy service.
-        runners.retain(|(id, ..)| *id == node);
-        let is_for_fault = incident.cause.event == "server-down" && !incident.undo;
+        // After the server's return, the action would restart a healthy service.
+        let is_for_fault = incident.cause.event == SERVER_DOWN && !incident.undo;
         match observed_health_at(facts, place) {
             _ if !is_for_fault => {}
             ObservedHealth::Up => return Some(IncidentCommand::Forget { number }),
@@ -202,6 +209,7 @@ fn begin<'a>(
             ObservedHealth::Down(_) | ObservedHealth::Between => return None,
         }
     }
+    let runners = runners(facts, when, action, subject, reported);
     // After a failure, try the next node.
     let turn = (incident.tries as usize).checked_rem(runners.len())?;
     let (node, ticket, offer) = runners[turn];
@@ -213,14 +221,13 @@ fn begin<'a>(
     })
 }
 
-/// The incident's server with its node, unless the trigger's label selects other nodes.
+/// The server that `subject` names, with its node, unless the trigger's label selects other nodes.
 fn failed_server<'a>(
     facts: &'a Facts,
     when: &Trigger,
-    cause: &IncidentCause,
+    subject: &str,
 ) -> Option<(NodeId, Placement<'a>)> {
-    let (backend, server) = cause.name.split_once('/')?;
-    let place = placement::of(facts, facts.server_id(backend, server)?)?;
+    let place = placement::named(facts, subject)?;
     let mut members = facts.members.keys().copied();
     let node = members.find(|node| facts.hosts(*node, &place) && has_label(facts, when, *node))?;
     Some((node, place))
@@ -240,12 +247,13 @@ fn backoff(tries: u32) -> Duration {
     }
 }
 
-/// The nodes that can run `action`, sorted by name. Nodes that are drained or in maintenance
-/// qualify only if no other node does.
+/// The nodes that can run `action` for an event of `subject`: first that of a failed server, and
+/// then the others by name. Nodes that are drained or in maintenance qualify only if no other does.
 pub fn runners<'a>(
     facts: &Facts,
     when: &Trigger,
     action: &str,
+    subject: &str,
     reported: impl Fn(NodeId) -> Option<&'a ActionReport>,
 ) -> Vec<(NodeId, RunTicket, ActionOffer)> {
     let members = facts
@@ -262,6 +270,13 @@ pub fn runners<'a>(
     let is_in = |id| !facts.node_admin.contains_key(id);
     let ready = able.iter().filter(|(m, ..)| is_in(&m.id)).count();
     able.truncate(if ready == 0 { able.len() } else { ready });
+    if let Some((node, _)) = failed_server(facts, when, subject) {
+        able.sort_by_key(|(m, ..)| m.id != node);
+        // On any other node, the action would restart a healthy service.
+        if able.iter().any(|(.., offer)| offer.is_service) {
+            able.retain(|(m, ..)| m.id == node);
+        }
+    }
     let each = able.into_iter();
     each.map(|(m, ticket, offer)| (m.id, ticket, offer))
         .collect()

@@ -327,8 +327,8 @@ impl Situation<'_> {
 
     /// The announced fault whose end only a standby can confirm.
     fn announced_probe_fault(&self) -> Option<(Severity, String)> {
-        let open = self.facts.open_notes(ConditionKind::VipUnreachable);
-        let note = open.values().find(|note| note.subject != ROUTES)?;
+        let open = self.facts.open_of(ConditionKind::VipUnreachable);
+        let (_, note) = open.iter().find(|(subject, _)| **subject != ROUTES)?;
         let text = format!("no standby has confirmed a repair since: {}", note.text);
         (!self.facts.config.virtual_ips.is_empty()).then_some((note.severity, text))
     }

@@ -94,7 +94,7 @@ fn recovery(facts: &Facts, me: NodeId, service: &Repairable) -> Option<IncidentC
     let mut repairs = facts.repairs_of(me, &service.name);
     let (number, _) = repairs.find(|(_, incident)| incident.is_abandoned_repair())?;
     // A hang is confirmed only for a while after each trial, but its alert lasts.
-    let alerts = facts.open_notes(ConditionKind::ServerHung).into_keys();
+    let alerts = facts.open_of(ConditionKind::ServerHung).into_keys();
     let still_hangs = alerts.filter_map(port_of_subject).any(|(server, port)| {
         let place = placement::named(facts, server);
         service.ports.contains(&port) && place.is_some_and(|place| facts.hosts(me, &place))

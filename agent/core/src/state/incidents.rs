@@ -22,12 +22,14 @@ pub const INCIDENTS_MAX: usize = 256;
 /// The notification event names that a trigger's `on` accepts.
 pub const TRIGGER_EVENTS: &[&str] = &[
     "holder-changed",
-    "server-down",
+    SERVER_DOWN,
     "server-up",
     "backend-down",
     "node-joined",
     "node-left",
 ];
+
+pub const SERVER_DOWN: &str = "server-down";
 
 /// The event name of a manual run.
 pub const MANUAL_EVENT: &str = "ordered";
@@ -562,7 +564,7 @@ impl Facts {
             _ => return Err(Rejection::IncidentMoved(self.incidents.last)),
         };
         let cause = IncidentCause {
-            event: "server-down".to_owned(),
+            event: SERVER_DOWN.to_owned(),
             name: format!("{backend}/{of_server}"),
             server: Some(server),
             at: since,

@@ -121,6 +121,11 @@ impl Facts {
             && (fault == ServiceFault::Crashed || has_turn())
     }
 
+    pub fn is_repairing(&self) -> bool {
+        let mut open = self.incidents.open.values();
+        open.any(|i| i.repair.is_some() && !i.is_manual_and_over())
+    }
+
     fn is_any_server_restarting(&self) -> bool {
         let mut runs = self.incidents.open.values().filter(|i| i.manual.is_some());
         runs.any(|run| !run.is_manual_and_over()) || self.health.values().any(|h| h.warms)

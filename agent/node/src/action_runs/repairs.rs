@@ -131,7 +131,7 @@ async fn count_jobs<R: Runtime>(
     let answers = join_all(nodes.iter().map(|node| consensus.query_jobs(*node, &query))).await;
     let mut sum = JobCount::default();
     for (node, answer) in nodes.into_iter().zip(answers) {
-        // A former owner that no longer answers has lost its jobs.
+        // The owner also counts the listed jobs of a former owner, until it gives those up.
         let count = answer.or_else(|| (node != owner).then(Default::default))?;
         sum.jobs = sum.jobs.saturating_add(count.jobs);
         sum.stalled = sum.stalled.saturating_add(count.stalled);

@@ -105,6 +105,10 @@ fn check_purged_job(site: &Site, activity: Activity, route: Route) {
     if is_lost || seems_dead(route.node) || deciders(site, route.owner).any(seems_dead) {
         return;
     }
+    let handover = site.host(route.owner).and_then(|host| host.handover());
+    if handover.is_some_and(|handover| has_had_no_owner(route.owner, handover)) {
+        return;
+    }
     if site.setup.demands_purge() {
         return check_purged_session(site, route);
     }
@@ -209,10 +213,6 @@ fn check_carried_job(site: &Site, former: usize, handover: Handover, what: Strin
     let was_silent = site.machine(former, |m| {
         m.silence_since(now().saturating_sub(LONGEST_PAUSE)) > LONGEST_FREEZE
     });
-    // The rule on waits judges whether the VIP could have had an owner meanwhile.
-    let age = |at: Instant| millis(Instant(clock_of(former)) - at);
-    let has_asked = age(handover.asked_at) < LONGEST_PAUSE;
-    let had_no_owner = has_asked && age(handover.heard_at) >= LONGEST_PAUSE;
     let stops_since = site.machine(former, |m| {
         let stop = m
             .troubles_since(now())
@@ -220,9 +220,16 @@ fn check_carried_job(site: &Site, former: usize, handover: Handover, what: Strin
         stop.map(|e| e.began_at)
     });
     let has_waited = stops_since.is_some_and(|at| has_waited(site, former, at));
-    if !(is_due || has_waited || was_silent || had_no_owner) {
+    if !(is_due || has_waited || was_silent || has_had_no_owner(former, handover)) {
         site.violate(what);
     }
+}
+
+/// Whether a former owner has been without a VIP owner for longer than its sessions can pause. The
+/// rule on waits judges whether the VIP could have had one meanwhile.
+fn has_had_no_owner(former: usize, handover: Handover) -> bool {
+    let age = |at: Instant| millis(Instant(clock_of(former)) - at);
+    age(handover.asked_at) < LONGEST_PAUSE && age(handover.heard_at) >= LONGEST_PAUSE
 }
 
 /// The machine is about to go off, which would excuse the loss of any job.

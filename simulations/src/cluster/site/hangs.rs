@@ -96,9 +96,10 @@ fn expect_alerts(site: &Site, expected: &BTreeMap<usize, Severity>) {
         return site.violate("liveness: the cluster has no leader during a hang".to_owned());
     };
     let facts = leader.consensus.facts();
-    let open = facts.open_notes(ConditionKind::ServerHung).into_values();
-    let alerted =
-        BTreeMap::from_iter(open.map(|note| (node_of(site, &facts, note.subject), note.severity)));
+    let open = facts.open_of(ConditionKind::ServerHung).into_iter();
+    let alerted = BTreeMap::from_iter(
+        open.map(|(subject, open)| (node_of(site, &facts, subject), open.severity)),
+    );
     if alerted != *expected {
         site.violate(format!(
             "hang: the alerts name the nodes {alerted:?}, and not {expected:?}"

@@ -3,7 +3,7 @@
 //! An owner that has fallen silent may only be frozen. It lists its connections when it thaws, like a
 //! former owner after a planned move. Until then, no reset may answer a segment that could be its.
 
-use super::{LIST_WAIT, Ledger};
+use super::{LIST_WAIT, LIST_WAIT_AFTER_START, Ledger};
 use crate::base::id::NodeId;
 use crate::base::time::Instant;
 use crate::routing::jobs::SILENCE_MAX;
@@ -20,6 +20,8 @@ struct Awaited {
     until: Instant,
     /// False while the node may still own the VIPs.
     is_due: bool,
+    /// False for a node that is awaited only because this run has had no sign of it.
+    is_heard: bool,
 }
 
 impl AwaitedLists {
@@ -30,6 +32,7 @@ impl AwaitedLists {
             heard_at: now,
             until: now + SILENCE_MAX,
             is_due: false,
+            is_heard: true,
         };
         self.0.insert(node, awaited);
     }
@@ -41,8 +44,45 @@ impl AwaitedLists {
             heard_at: Instant::ZERO,
             until: now + LIST_WAIT,
             is_due: true,
+            is_heard: true,
         };
         self.0.insert(node, awaited);
+    }
+
+    /// An agent that has `started` recently is about to hold the VIPs for the first time. If it has
+    /// heard no owner, any of the other `servers` may be a silent one. An only voter can also regain
+    /// the VIPs before the lists that it has lost return.
+    pub fn on_first_hold(
+        &mut self,
+        now: Instant,
+        started: Instant,
+        is_sole_voter: bool,
+        servers: impl Iterator<Item = NodeId>,
+    ) {
+        if !is_sole_voter && !self.0.is_empty() {
+            return;
+        }
+        let mut until = started + SILENCE_MAX;
+        if is_sole_voter {
+            until = until.max(now + LIST_WAIT_AFTER_START);
+        }
+        for node in servers {
+            self.0.entry(node).or_insert(Awaited {
+                term: 0,
+                heard_at: Instant::ZERO,
+                until,
+                is_due: false,
+                is_heard: false,
+            });
+        }
+    }
+
+    /// Any message has come from `node`. If that has connections to finish, its list follows soon.
+    pub fn on_heard(&mut self, now: Instant, node: NodeId) {
+        if let Some(awaited) = self.0.get_mut(&node).filter(|awaited| !awaited.is_heard) {
+            awaited.is_heard = true;
+            awaited.until = awaited.until.min(now + LIST_WAIT_AFTER_START);
+        }
     }
 
     /// This node holds the VIPs. Returns whether it now awaits another list.
@@ -56,6 +96,11 @@ impl AwaitedLists {
             awaited.is_due
         });
         is_new
+    }
+
+    /// When `node` was last heard as an owner.
+    pub(super) fn heard_at(&self, node: NodeId) -> Option<Instant> {
+        self.0.get(&node).map(|awaited| awaited.heard_at)
     }
 
     /// Until when unknown segments get no reset. `None`: no list is missing.

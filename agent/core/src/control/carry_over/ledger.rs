@@ -1,6 +1,6 @@
 //! The lists of the former owners, as each server keeps them.
 
-use super::{CarriedList, CarriedSession, Connections, PERMIT, SessionOrder};
+use super::{AwaitedLists, CarriedList, CarriedSession, Connections, PERMIT, SessionOrder};
 use crate::base::id::NodeId;
 use crate::base::time::{Instant, PAUSED_AFTER};
 use crate::control::tickle::ClientConnection;
@@ -82,6 +82,13 @@ impl Ledger {
         self.former_owners.get(&node).is_some_and(|former| {
             former.list.has_released && former.list.term >= term && former.heard_at >= since
         })
+    }
+
+    /// Forgets the list of a node that has been heard as an owner long after it. This node has missed
+    /// the empty lists, and would otherwise pass idle connections on to a silent owner.
+    pub fn forget_regained(&mut self, awaited: &AwaitedLists) {
+        self.former_owners
+            .retain(|node, former| awaited.heard_at(*node) <= Some(former.heard_at + PERMIT));
     }
 
     /// Forgets the nodes that have failed. A former owner may be silent for as long as an owner.

@@ -390,3 +390,33 @@ fn a_witness_and_a_long_gone_owner_are_not_awaited() {
     assert!(!awaited.on_hold(at_ms(12_000), |n| n != node(3)));
     assert_eq!(awaited.until(), None);
 }
+
+#[test]
+fn an_agent_that_has_heard_no_owner_awaits_each_server_until_it_hears_it() {
+    let mut awaited = AwaitedLists::default();
+    awaited.on_first_hold(at_ms(3000), at_ms(0), false, [node(1), node(3)].into_iter());
+    assert!(awaited.on_hold(at_ms(3000), |_| true));
+    awaited.on_heard(at_ms(3100), node(3));
+    assert_eq!(awaited.until(), Some(at_ms(12_000)));
+    awaited.on_heard(at_ms(5000), node(1));
+    awaited.on_heard(at_ms(5500), node(1));
+    assert_eq!(awaited.until(), Some(at_ms(5000) + LIST_WAIT_AFTER_START));
+
+    let mut awaited = AwaitedLists::default();
+    awaited.on_owner_heard(at_ms(500), node(1));
+    awaited.on_first_hold(at_ms(3000), at_ms(0), false, [node(1), node(3)].into_iter());
+    assert!(!awaited.on_hold(at_ms(3000), |n| n == node(3)));
+}
+
+#[test]
+fn the_list_of_a_node_that_owns_the_vip_again_is_forgotten() {
+    let mut awaited = AwaitedLists::default();
+    let mut ledger = Ledger::default();
+    ledger.receive(at_ms(1000), node(1), list(5, 1, &[1]));
+    // The first is a lease that the list has overtaken.
+    for (heard_at, is_kept) in [(1100, true), (6000, false)] {
+        awaited.on_owner_heard(at_ms(heard_at), node(1));
+        ledger.forget_regained(&awaited);
+        assert_eq!(!ledger.is_empty(), is_kept);
+    }
+}

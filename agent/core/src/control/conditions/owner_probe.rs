@@ -42,7 +42,7 @@ impl Situation<'_> {
     }
 
     fn is_announced_as_unpolled(&self, node: &str) -> bool {
-        let open = self.facts.open_notes(ConditionKind::ProbeMissing);
+        let open = self.facts.open_of(ConditionKind::ProbeMissing);
         open.contains_key(node)
     }
 }

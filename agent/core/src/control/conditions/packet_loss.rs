@@ -14,7 +14,7 @@ impl Situation<'_> {
         if self.facts.members.len() < 2 {
             return found;
         }
-        let announced = self.facts.open_notes(KIND);
+        let announced = self.facts.open_of(KIND);
         for (node, member) in self.facts.members.iter() {
             let name = member.name.as_str();
             let lasts = announced.contains_key(name) && !self.links.clears(*node, self.me);
@@ -30,7 +30,7 @@ impl Situation<'_> {
             let lasting = announced.get("").filter(|_| !self.links.are_all_healthy());
             let text = self
                 .loss_between_two()
-                .or_else(|| lasting.map(|note| note.text.to_owned()));
+                .or_else(|| lasting.map(|note| note.text.clone()));
             found.extend(text.map(|text| Condition::new(KIND, "", Severity::Warning, text)));
         }
         found

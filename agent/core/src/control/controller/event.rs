@@ -407,6 +407,15 @@ impl Event {
             _ => None,
         }
     }
+
+    /// The node that this event shows to be running, while this node holds the VIPs.
+    pub const fn sender(&self) -> Option<NodeId> {
+        match self {
+            Event::LeaseAnswered { from, .. } => Some(*from),
+            Event::Beacon { beacon, .. } => Some(beacon.node),
+            _ => None,
+        }
+    }
 }
 
 /// Why a server is probed.

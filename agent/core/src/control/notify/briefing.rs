@@ -178,8 +178,8 @@ impl<'a> Editor<'a> {
     fn adopt_older_problems(&mut self) {
         for problem in self.problems.iter().filter(|p| needs_attention(p)) {
             let is_older = |s: &Symptom| {
-                let episode = self.history.open(&key_of(&s.id));
-                episode.is_some_and(|episode| episode.predates_channel)
+                let key = key_of(&s.id);
+                self.history.open(&key).is_some() && self.history.predates_channel(&key)
             };
             let has_alert = self.alerts.iter().any(|a| self.is_about(a, problem));
             if !has_alert && problem.symptoms.iter().any(is_older) {
@@ -436,8 +436,7 @@ impl<'a> Editor<'a> {
         let is_back_with_node = matches!(event.event.what, EventKind::ServerWentDown { .. })
             && self.loss_behind(event).is_some()
             && !self.was_left_open(&key);
-        let predates_channel = episode.is_some_and(|e| e.predates_channel);
-        if !is_back_with_node && !predates_channel {
+        if !is_back_with_node && !self.history.predates_channel(&key) {
             let headline = match &key {
                 (ConditionKind::QuorumLost, node) if event.event.seq == 0 => {
                     format!("{node} had no quorum")

@@ -22,6 +22,8 @@ const FLAPPING_WAIT: Duration = outlasting(5, &[CONFIRMED]);
 const OUTAGE_END_WAIT: Duration = Duration::from_secs(10);
 /// The application of a rebooted machine passes its checks later than its agent answers.
 const RECOVERY_WAIT: Duration = Duration::from_secs(25);
+/// A restart of a service and the check of its result usually end within this time.
+const REPAIR_WAIT: Duration = Duration::from_secs(20);
 /// A real warning waits behind the failovers of a drill for at most this long.
 const DRILL_WAIT: Duration = Duration::from_secs(300);
 
@@ -56,6 +58,10 @@ pub(super) fn waits(notify: &NotifyChannel, pending: &[Rated<'_>], m: &NotifyCon
     let Some(first) = pending.first() else {
         return false;
     };
+    // One message then says what has failed, what was done and whether that has worked.
+    if is_within(first, REPAIR_WAIT) && m.facts.is_repairing() {
+        return true;
+    }
     let wait = if first.is_urgent {
         OUTAGE_END_WAIT
     } else {

@@ -6,39 +6,33 @@ use crate::control::conditions::ConditionKind;
 use crate::control::problem::{Problem, ProblemId, Symptom};
 use crate::model::{NotifyChannel, Severity};
 use crate::state::Facts;
+use crate::state::events::EventRecord;
+use crate::state::events::open::{Episode, Episodes};
 use crate::state::events::rating::{Rated, rated};
-use crate::state::events::{EventKind, EventRecord};
 use crate::state::faults::Faults;
 use crate::state::notify::{ConditionKey, SentAlert};
-use std::collections::BTreeMap;
-
-/// The latest occurrence of a condition.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Episode {
-    pub(super) severity: Severity,
-    /// The event with which it reached that severity, or failed again.
-    raised_by: u64,
-    pub(super) last_event: u64,
-    pub(super) began: Timestamp,
-    pub(super) ended: Option<Timestamp>,
-    /// The channel did not exist at its beginning, or did not select it then.
-    pub(super) predates_channel: bool,
-}
+use std::collections::BTreeSet;
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct History(BTreeMap<ConditionKey, Episode>);
+pub(super) struct History {
+    episodes: Episodes,
+    /// The channel did not exist at the beginning of these, or did not select them then.
+    older: BTreeSet<ConditionKey>,
+}
 
 impl History {
     pub(super) fn of(notify: &NotifyChannel, facts: &Facts) -> History {
         let mut history = History::default();
         for r in rated(facts).filter(|r| r.is_wanted_by(notify)) {
-            let Some(change) = r.change else { continue };
+            history.episodes.add(&r);
+            let Some(change) = r.change.filter(|change| !change.has_ended) else {
+                continue;
+            };
             let key = (change.kind, change.subject.to_owned());
-            if change.has_ended {
-                history.end(&key, r.event);
+            if predates(&r, notify, facts) {
+                history.older.insert(key);
             } else {
-                let episode = history.begin(key, change.severity, r.event);
-                episode.predates_channel = predates(&r, notify, facts);
+                history.older.remove(&key);
             }
         }
         history
@@ -46,54 +40,25 @@ impl History {
 
     /// Adds an alert that this node sends by itself. Its condition has the given `severity`.
     pub(super) fn add_local(&mut self, alert: &Outgoing, severity: Severity) {
-        self.0.retain(|_, episode| episode.ended.is_none());
+        self.episodes.forget_ended();
         if let Some(key) = alert.begins() {
             // Such an alert is repeated without an end when its severity falls.
-            self.begin(key, severity, &alert.event).severity = severity;
+            self.episodes.begin(key, severity, &alert.event).severity = severity;
         } else if let Some(key) = alert.ends() {
-            self.end(&key, &alert.event);
-        }
-    }
-
-    fn begin(
-        &mut self,
-        key: ConditionKey,
-        severity: Severity,
-        event: &EventRecord,
-    ) -> &mut Episode {
-        let new = Episode {
-            severity,
-            raised_by: event.seq,
-            last_event: event.seq,
-            began: event.at,
-            ended: None,
-            predates_channel: false,
-        };
-        let episode = self.0.entry(key).or_insert(new);
-        if episode.ended.is_some() || episode.severity < severity {
-            *episode = new;
-        }
-        // A server that fails during its warm-up goes down again without having been up.
-        if matches!(event.what, EventKind::ServerWentDown { .. }) {
-            episode.raised_by = event.seq;
-        }
-        episode.last_event = event.seq;
-        episode
-    }
-
-    fn end(&mut self, key: &ConditionKey, event: &EventRecord) {
-        if let Some(episode) = self.0.get_mut(key) {
-            episode.ended.get_or_insert(event.at);
-            episode.last_event = event.seq;
+            self.episodes.end(&key, &alert.event);
         }
     }
 
     pub(super) fn latest(&self, key: &ConditionKey) -> Option<&Episode> {
-        self.0.get(key)
+        self.episodes.latest(key)
     }
 
     pub(super) fn open(&self, key: &ConditionKey) -> Option<&Episode> {
-        self.latest(key).filter(|episode| episode.ended.is_none())
+        self.episodes.open(key)
+    }
+
+    pub(super) fn predates_channel(&self, key: &ConditionKey) -> bool {
+        self.older.contains(key)
     }
 
     /// Whether people can hear of the end of any of the problems. A fault that is over within its delay
@@ -117,9 +82,10 @@ impl History {
         key: &ConditionKey,
         faults: &Faults,
     ) -> Option<(Timestamp, Option<Timestamp>)> {
-        let Episode { began, ended, .. } = *self.latest(key)?;
-        let Some(fault) = faults.announced_at(key.0, &key.1, began) else {
-            return Some((began, ended));
+        let episode = self.latest(key)?;
+        let ended = episode.ended;
+        let Some(fault) = faults.announced_at(key.0, &key.1, episode.raised_at) else {
+            return Some((episode.raised_at, ended));
         };
         Some((fault.start, ended.map(|at| fault.end.unwrap_or(at).min(at))))
     }

@@ -1,7 +1,8 @@
-//! Answers which conditions the event log has announced and not ended.
+//! Answers which conditions the event log has announced, and which of them are still open.
 
 use super::condition::{ConditionKind, ConditionNote};
-use super::rating::rated;
+use super::rating::{Rated, rated};
+use super::{EventKind, EventRecord};
 use crate::base::time::Timestamp;
 use crate::model::Severity;
 use crate::state::Facts;
@@ -10,20 +11,100 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::OnceLock;
 
-/// What the event log says about a condition that has not ended.
-#[derive(Debug)]
-pub struct OpenCondition {
+/// The latest occurrence of a condition.
+#[derive(Clone, Debug)]
+pub struct Episode {
     /// The highest that was announced.
     pub severity: Severity,
     /// The time of its first event.
     pub announced_at: Timestamp,
+    /// When it reached its severity.
+    pub raised_at: Timestamp,
+    /// The event with which it reached its severity, or failed again.
+    pub raised_by: u64,
+    pub last_event: u64,
+    pub ended: Option<Timestamp>,
+    /// The text of its latest note.
+    pub text: String,
     /// The node whose restart has kept its latest event from people.
     pub restart_of: Option<String>,
 }
 
+/// What a series of events says about each condition.
+#[derive(Clone, Debug, Default)]
+pub struct Episodes(BTreeMap<ConditionKey, Episode>);
+
+impl Episodes {
+    /// Takes each event in turn.
+    pub fn add(&mut self, rated: &Rated<'_>) {
+        let Some(change) = rated.change else { return };
+        let key = (change.kind, change.subject.to_owned());
+        if change.has_ended {
+            self.end(&key, rated.event);
+        } else {
+            let episode = self.begin(key, change.severity, rated.event);
+            episode.restart_of = rated.restart_of.map(str::to_owned);
+        }
+    }
+
+    pub fn begin(
+        &mut self,
+        key: ConditionKey,
+        severity: Severity,
+        event: &EventRecord,
+    ) -> &mut Episode {
+        if self.open(&key).is_none() {
+            self.0.remove(&key);
+        }
+        let episode = self.0.entry(key).or_insert(Episode {
+            severity,
+            announced_at: event.at,
+            raised_at: event.at,
+            raised_by: event.seq,
+            last_event: event.seq,
+            ended: None,
+            text: String::new(),
+            restart_of: None,
+        });
+        if episode.severity < severity {
+            episode.severity = severity;
+            episode.raised_at = event.at;
+            episode.raised_by = event.seq;
+        }
+        // A server that fails during its warm-up goes down again without having been up.
+        if matches!(event.what, EventKind::ServerWentDown { .. }) {
+            episode.raised_by = event.seq;
+        }
+        episode.last_event = event.seq;
+        if let Some(note) = ConditionNote::of(&event.what) {
+            note.text.clone_into(&mut episode.text);
+        }
+        episode
+    }
+
+    pub fn end(&mut self, key: &ConditionKey, event: &EventRecord) {
+        if let Some(episode) = self.0.get_mut(key) {
+            episode.ended.get_or_insert(event.at);
+            episode.last_event = event.seq;
+        }
+    }
+
+    pub fn forget_ended(&mut self) {
+        self.0.retain(|_, episode| episode.ended.is_none());
+    }
+
+    pub fn latest(&self, key: &ConditionKey) -> Option<&Episode> {
+        self.0.get(key)
+    }
+
+    pub fn open(&self, key: &ConditionKey) -> Option<&Episode> {
+        self.latest(key).filter(|episode| episode.ended.is_none())
+    }
+}
+
 /// Scanning the log for each question would keep an idle node busy.
 #[derive(Default)]
-pub(super) struct OpenCache(OnceLock<BTreeMap<ConditionKey, OpenCondition>>);
+pub(super) struct OpenCache(OnceLock<BTreeMap<ConditionKey, Episode>>);
 
 /// The log is copied only to be changed.
 impl Clone for OpenCache {
@@ -40,12 +121,14 @@ impl fmt::Debug for OpenCache {
 }
 
 impl Facts {
-    pub fn open_conditions(&self) -> &BTreeMap<ConditionKey, OpenCondition> {
+    pub fn open_conditions(&self) -> &BTreeMap<ConditionKey, Episode> {
         let cache = &self.events.open.0;
         cache.get().unwrap_or_else(|| {
             // The lease thread must not wait for the scan of another thread.
-            let open = scan(self);
-            cache.get_or_init(|| open)
+            let mut episodes = Episodes::default();
+            rated(self).for_each(|rated| episodes.add(&rated));
+            episodes.forget_ended();
+            cache.get_or_init(|| episodes.0)
         })
     }
 
@@ -54,32 +137,10 @@ impl Facts {
         Some(self.open_conditions().get(key)?.severity)
     }
 
-    /// The latest note of each open condition of one kind, by subject. This rates no event, so the
-    /// lease thread may call it.
-    pub fn open_notes(&self, kind: ConditionKind) -> BTreeMap<&str, ConditionNote<&str>> {
-        let notes = self.known_events().filter_map(|e| e.what.condition(kind));
-        let mut latest: BTreeMap<_, _> = notes.map(|note| (note.subject, note)).collect();
-        latest.retain(|_, note| !note.has_ended);
-        latest
+    /// The open conditions of one kind, by subject.
+    pub fn open_of(&self, kind: ConditionKind) -> BTreeMap<&str, &Episode> {
+        let all = self.open_conditions().iter();
+        let of_kind = all.filter(|(key, _)| key.0 == kind);
+        of_kind.map(|(key, open)| (key.1.as_str(), open)).collect()
     }
-}
-
-fn scan(facts: &Facts) -> BTreeMap<ConditionKey, OpenCondition> {
-    let mut all = BTreeMap::new();
-    for rated in rated(facts) {
-        let Some(change) = rated.change else { continue };
-        let key = (change.kind, change.subject.to_owned());
-        if change.has_ended {
-            all.remove(&key);
-            continue;
-        }
-        let open = all.entry(key).or_insert(OpenCondition {
-            severity: change.severity,
-            announced_at: rated.event.at,
-            restart_of: None,
-        });
-        open.severity = open.severity.max(change.severity);
-        open.restart_of = rated.restart_of.map(str::to_owned);
-    }
-    all
 }

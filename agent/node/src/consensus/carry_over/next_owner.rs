@@ -9,8 +9,8 @@ use ha_core::base::sync::lock;
 use ha_core::base::time::{Instant, Timestamp};
 use ha_core::base::version::CURRENT;
 use ha_core::control::carry_over::{
-    AwaitedLists, CARRIED_MAX, CarriedList, LIST_WAIT_AFTER_START, Ledger, ListReply,
-    PassedConnection, PassedConnections, SessionOrder, check_cluster, list_interval,
+    AwaitedLists, CARRIED_MAX, CarriedList, Ledger, ListReply, PassedConnection, PassedConnections,
+    SessionOrder, check_cluster, list_interval,
 };
 use ha_core::control::emptying::{OpenSession, Path, SessionState};
 use ha_core::control::tickle::ClientConnection;
@@ -37,6 +37,7 @@ type Refresh = dyn Fn(StickKey, StickEntry) + Send + Sync;
 #[derive(Default)]
 pub struct NextOwner {
     host: OnceLock<Arc<dyn CarryOverHost>>,
+    started: OnceLock<Instant>,
     ledger: Mutex<Ledger>,
     /// The servers of passed sessions that seem dead.
     dead: Mutex<BTreeSet<ServerId>>,
@@ -160,22 +161,22 @@ impl NextOwner {
     /// Call before each hold of the VIPs.
     pub(crate) fn on_hold<R: Runtime>(&self, now: Instant, consensus: &Consensus<R>) {
         let Some(host) = self.host.get() else { return };
-        let is_first = !self.has_seen_move.swap(true, Relaxed);
-        // An only voter that restarts has lost the lists, and can regain the VIPs before they return.
-        let may_lack_lists = is_first
-            && consensus.history().is_sole_voter()
-            && consensus
-                .facts()
-                .members
-                .keys()
-                .any(|node| may_finish(consensus, *node));
         let mut awaited = lock(&self.awaited);
+        if !self.has_seen_move.swap(true, Relaxed) {
+            let started = self.started.get().copied().unwrap_or(now);
+            let facts = consensus.facts();
+            let is_sole_voter = consensus.history().is_sole_voter();
+            awaited.on_first_hold(now, started, is_sole_voter, facts.members.keys().copied());
+        }
         if awaited.on_hold(now, |node| may_finish(consensus, node)) {
             host.withhold_resets(awaited.until());
             self.changed.notify_one();
-        } else if may_lack_lists {
-            host.withhold_resets(Some(now + LIST_WAIT_AFTER_START));
         }
+    }
+
+    /// See [`AwaitedLists::on_heard`].
+    pub(crate) fn on_heard(&self, now: Instant, node: NodeId) {
+        lock(&self.awaited).on_heard(now, node);
     }
 
     /// Handles [`Call::CarryOver`](crate::environment::Call::CarryOver).
@@ -204,6 +205,7 @@ impl NextOwner {
         initial_timeout: Duration,
     ) {
         let this = &consensus.carry_over().next_owner;
+        this.started.get_or_init(|| env.clock.now());
         let mut pause = EXPIRY_INTERVAL;
         loop {
             let is_busy = this.awaits_list() || !lock(&this.ledger).is_empty();
@@ -216,6 +218,8 @@ impl NextOwner {
             let facts = consensus.facts();
             let timing = facts.timing_settings(initial_timeout);
             let owns_vip = this.host.get().is_some_and(|host| host.owns_vip());
+            let awaited = lock(&this.awaited).clone();
+            lock(&this.ledger).forget_regained(&awaited);
             lock(&this.ledger).expire(now, timing.failover_timeout, owns_vip);
             let shared = consensus.carry_over().clone();
             let refresh = refresh.clone();

@@ -198,3 +198,11 @@ fn a_hung_service_stays_abandoned_between_its_trials() {
         assert_eq!(site.watch(2, Running, &[]), has_ended);
     }
 }
+
+#[test]
+fn the_command_of_a_trigger_prefers_the_failed_node() {
+    let mut site = site(triggers());
+    site.assign_purge();
+    site.one(RunOutcome::Done);
+    assert_eq!(site.begun[0].0, node(3));
+}

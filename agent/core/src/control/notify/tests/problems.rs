@@ -621,3 +621,52 @@ fn a_warning_waits_while_an_outage_is_being_confirmed() {
     world.apply(Command::Record(note(OUTAGE, false)));
     assert!(!awaits(&mut world, Critical));
 }
+
+#[test]
+fn the_alert_of_a_server_waits_for_the_result_of_its_repair() {
+    use crate::state::incidents::{IncidentCommand, ManualRun, RunOutcome, RunResult};
+    use crate::state::repairs::{Repair, ServiceFault};
+
+    for (lasts, expected) in [
+        (10, &["warning b/s, other"][..]),
+        (30, &["warning b/s", "other, still warning b/s"]),
+    ] {
+        let mut mailbox = Mailbox::new(mail("a"));
+        let member = crate::testing::member(9);
+        let node = member.id;
+        mailbox.world.apply(Command::AddMember(member));
+        let run = ManualRun {
+            node,
+            action: "start".to_owned(),
+        };
+        let repair = Repair {
+            service: "spoc".to_owned(),
+            fault: ServiceFault::Crashed,
+        };
+        let begin = IncidentCommand::Begin {
+            number: 1,
+            node,
+            ticket: Default::default(),
+            offer: crate::state::incidents::ActionOffer {
+                idempotent: true,
+                timeout: Duration::from_secs(60),
+                is_service: true,
+            },
+        };
+        for step in [IncidentCommand::Repair { run, repair }, begin] {
+            mailbox.world.apply(Command::Incident(step));
+        }
+        let mut messages = mailbox.change(&[SERVER], lasts);
+        let ended = RunResult {
+            how: RunOutcome::Done,
+            text: String::new(),
+        };
+        mailbox.world.apply(Command::Incident(IncidentCommand::End {
+            number: 1,
+            turn: 1,
+            ended,
+        }));
+        messages.extend(mailbox.read(0, 60));
+        assert_eq!(messages, expected);
+    }
+}

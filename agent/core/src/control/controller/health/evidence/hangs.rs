@@ -477,7 +477,7 @@ impl Evidence {
         for server in self.servers.values_mut() {
             server.unanswered.start_over(now);
         }
-        let open = facts.open_notes(ConditionKind::ServerHung).into_keys();
+        let open = facts.open_of(ConditionKind::ServerHung).into_keys();
         for (name, port) in open.filter_map(port_of_subject) {
             if let Some(place) = placement::named(facts, name) {
                 self.server(place.id).unanswered.mark(port, now..now);

@@ -86,7 +86,7 @@ pub(super) fn required_ports(place: &Placement<'_>) -> Vec<u16> {
 
 /// The servers' ports behind each `port-down` that the event log has begun and not ended.
 pub(super) fn announced_ports(facts: &Facts) -> Vec<(Placement<'_>, u16)> {
-    let open = facts.open_notes(ConditionKind::PortDown).into_keys();
+    let open = facts.open_of(ConditionKind::PortDown).into_keys();
     let mut found = Vec::new();
     for (frontend, port) in open.filter_map(port_of_subject) {
         for backend in &facts.config.backends {

@@ -242,3 +242,51 @@ fn a_hang_of_all_takes_a_minute_while_a_recent_client_has_not_asked() {
     site.fail(0, &[1]);
     assert_eq!(site.marks(), [Some(false); 2]);
 }
+
+#[test]
+fn a_thousand_hung_servers_add_a_bounded_list_to_the_routes() {
+    const COUNT: u16 = 1000;
+    let external = |number: u16| crate::model::Server {
+        name: format!("s{number}"),
+        node: None,
+        address: Some([10, 1, (number >> 8) as u8, number as u8].into()),
+        ..server(2)
+    };
+    let mut config = config(vec![backend("many", (0..COUNT).map(external).collect())]);
+    config.frontends = vec![frontend("f", "many", CHECKED)];
+    let mut site = Site(Node::holding());
+    site.0.applied(configure(config));
+    site.run(1000);
+    let facts = site.0.c.facts().clone();
+    let servers = Vec::from_iter(crate::state::placement::all(&facts).map(|place| place.id));
+    for (round, outcome) in [Answered, Failed, Failed, Failed, Failed]
+        .into_iter()
+        .enumerate()
+    {
+        for client in 0..5 * COUNT {
+            let tries = round.saturating_sub(2);
+            site.0.feed(Event::Exchange(Exchange {
+                server: servers[(usize::from(client) + tries) % servers.len()],
+                port: CHECKED,
+                local: ([10, 0, 0, 100], CHECKED).into(),
+                client: [10, 2, (client >> 8) as u8, client as u8].into(),
+                outcome,
+                began: site.now(),
+            }));
+        }
+        for _ in 0..200 {
+            let due = site.0.wait(100);
+            site.0.answer_all(&[1, 2, 3], sent(&due).unwrap());
+        }
+    }
+    let findings = site.0.c.overlay().findings;
+    assert_eq!(findings.hangs.len(), servers.len());
+    assert!(
+        findings
+            .hangs
+            .values()
+            .all(|hang| hang.failing_clients.len() <= 32)
+    );
+    let shunned: usize = findings.shunned_by.values().map(BTreeSet::len).sum();
+    assert!(shunned <= 8 * 4096, "{shunned}");
+}
