@@ -182,7 +182,18 @@ impl Tracker {
                 && !self.has_lasted(seen, now)
         };
         let has_just_started = now < self.started + self.settles_in();
-        has_just_started || is_searching || self.seen.iter().any(is_unannounced)
+        let is_unjudged = viewpoint == Viewpoint::Follower
+            && now < since + OUTAGE_KNOWN_WITHIN
+            && self.has_new_owner_since_loss(facts);
+        has_just_started || is_searching || is_unjudged || self.seen.iter().any(is_unannounced)
+    }
+
+    /// Such an owner may have booted before its application, and has yet to find that out.
+    fn has_new_owner_since_loss(&self, facts: &Facts) -> bool {
+        let faults = self.faults(facts);
+        let loss = faults.latest(ConditionKind::QuorumLost, &self.me);
+        let both = facts.owner.as_ref().zip(loss);
+        both.is_some_and(|(owner, loss)| loss.start <= owner.since)
     }
 
     fn persists(&self, key: &Key, announced: Severity, now: Instant, facts: &Facts) -> bool {
