@@ -239,7 +239,10 @@ fn admit_client(
     }
     // Access rules and limits apply to the client in the PROXY header, not to the proxy.
     if !expects_proxy_header && !view.access.admit(client.ip()) {
-        frontend.note_denied(client.ip());
+        // A probe whose request was lost arrives here too, but it is no rejected client.
+        if !vip_probe::is_candidate(worker, client) {
+            frontend.note_denied(client.ip());
+        }
         return worker.prepare_abort(&stream);
     }
     let Some(others) = shared.reserve(Protocol::Tcp) else {

@@ -1,6 +1,7 @@
 //! A member's probe is answered by the proxy. Every other connection is a client.
 
 use crate::lab::*;
+use ha_core::base::network_map::AccessList;
 use ha_core::control::drill::{HOLD_BYTES, HOLD_REQUEST};
 use ha_core::control::vip_probe::{FULL_REQUEST, GREETING, PADDING, SMALL_REQUEST, SOURCE_PORTS};
 use std::io;
@@ -48,6 +49,21 @@ pub async fn a_probe_ignores_access_rules_and_changes_no_counter() {
     assert_eq!((counters.sessions, counters.refused), (0, 0));
     assert_eq!(lab.proxy.recent_clients(), []);
     expect_refused_from(member, at).await;
+}
+
+#[tokio::test]
+async fn probes_and_drills_outside_allow_work_and_are_no_rejected_clients() {
+    let (lab, at, member) = with_member().await;
+    let allow = ["192.0.2.0/24".parse().unwrap()];
+    lab.change(|f, _| f.access = Arc::new(AccessList::of(&allow, &[])));
+    for request in [SMALL_REQUEST, HOLD_REQUEST] {
+        let mut probe = send_from_probe_port(member, at, request).await;
+        assert_eq!(receive(&mut probe, GREETING.len()).await, GREETING);
+    }
+    expect_reset(&mut send_from_probe_port(member, at, b"no request").await).await;
+    assert_eq!(lab.proxy.counters().frontends["f"].denied.connections, 0);
+    expect_refused_from(member, at).await;
+    assert_eq!(lab.proxy.counters().frontends["f"].denied.connections, 1);
 }
 
 #[tokio::test]
