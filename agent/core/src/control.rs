@@ -31,6 +31,7 @@ pub mod repair;
 pub mod revert_guard;
 pub mod routed_arp;
 pub mod sign_in_throttle;
+pub mod source_scope;
 pub mod spares;
 pub mod survivor;
 pub mod tickle;

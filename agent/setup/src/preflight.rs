@@ -19,6 +19,7 @@ mod native_limits;
 mod network;
 mod owner_probe;
 mod packet;
+pub mod scope;
 #[cfg(target_os = "linux")]
 mod sssd;
 mod subnet;
@@ -39,11 +40,13 @@ use linux::{TOPICS as MACHINE_TOPICS, check as check_machine};
 #[cfg(target_os = "linux")]
 pub(crate) use network::blocked_ports;
 #[cfg(target_os = "linux")]
+use network::source_filter;
+#[cfg(target_os = "linux")]
 pub use network::web_firewall;
 #[cfg(windows)]
 pub use windows::facts::web_firewall;
 #[cfg(windows)]
-use windows::facts::{TOPICS as MACHINE_TOPICS, check as check_machine};
+use windows::facts::{TOPICS as MACHINE_TOPICS, check as check_machine, source_filter};
 
 use ha_config::AgentConfig;
 use ha_core::model::{ClusterConfig, PortRange, VirtualIp};
@@ -203,6 +206,7 @@ pub async fn run_all(context: &PreflightContext<'_>) -> Vec<Finding> {
     findings.extend(native::check(context));
     findings.extend(native_limits::check(context));
     findings.extend(subnet::check(context));
+    findings.extend(scope::check(context));
     findings.extend(survivor::check(context));
     findings.extend(owner_probe::check(context, None));
     findings.extend(check_direct(context, Members::new()));

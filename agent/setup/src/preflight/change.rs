@@ -50,6 +50,11 @@ const TOPICS: &[Topic] = &[
         },
     },
     Topic {
+        key: "frontend.allow",
+        is_changed: |old, new| old.frontends != new.frontends,
+        check: super::scope::check,
+    },
+    Topic {
         key: "frontend.forward",
         is_changed: |_, _| true,
         check: |context| super::check_direct(context, super::Members::new()),

@@ -3,12 +3,14 @@
 use super::linux::NO_KERNEL_VIP;
 use super::{BlockedPorts, CheckOutcome, PreflightContext, PreflightStage, Verdict, machine};
 use ha_config::AgentConfig;
+use ha_core::control::source_scope::SourceFilter;
 use ha_core::model::node_address;
 use ha_core::model::{ClusterConfig, LocalPorts, PortRange, VirtualIp};
 use ha_node_host::vip::{self, LIFETIME_FAILOVER_TIMEOUT_MIN};
 use ha_os::machine::udp_port_owner;
 use ha_vip_kernel::platform::preflight::{self, OpenPorts};
 use ha_vip_kernel::{FenceMode, NFT_MIN, Vip, VipError, VipSettings};
+use ha_vip_packet::host::Adapter;
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
 use std::time::Duration;
@@ -297,6 +299,11 @@ pub fn web_firewall(config: &AgentConfig, cluster: &ClusterConfig, port: u16) ->
         .iter()
         .map(|problem| format!("{}: {}", problem.found, problem.remedy.replace('\n', "; ")))
         .collect()
+}
+
+/// `None` if the rules cannot be read.
+pub(super) fn source_filter(_: &[Adapter]) -> Option<Box<dyn SourceFilter>> {
+    preflight::source_filter(&VipSettings::new(Ipv4Addr::UNSPECIFIED.into())).ok()
 }
 
 /// Looks for firewall rules that would drop client traffic.

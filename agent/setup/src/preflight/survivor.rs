@@ -30,6 +30,11 @@ pub(super) fn check(context: &PreflightContext) -> Option<Finding> {
     )
 }
 
+/// Tests the segment before a new cluster chooses its policy. `None`: this node cannot test it.
+pub(crate) fn before_create(config: &AgentConfig, hosts: &SegmentHosts) -> Option<Finding> {
+    probe(config, hosts, QueryTopic::Hosts, Verdict::Warning)
+}
+
 /// What is wrong with the segment after a change of the configuration, and was not before.
 pub fn introduced(
     config: &AgentConfig,

@@ -6,6 +6,7 @@ pub(crate) mod facts;
 mod firewall;
 mod local_ports;
 mod ping;
+mod sources;
 #[cfg(test)]
 mod tests;
 
@@ -13,6 +14,7 @@ pub(crate) use firewall::port_numbers;
 pub use firewall::{FirewallProfile, FirewallSettings};
 pub use local_ports::ports_without_rule;
 pub(crate) use ping::routed_subnets;
+pub use sources::WindowsSources;
 
 use super::{CheckOutcome, Finding, PreflightContext, PreflightStage, finding};
 use firewall::{Access, Target};

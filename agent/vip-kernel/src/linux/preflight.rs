@@ -3,7 +3,7 @@
 pub(crate) mod firewall;
 
 pub use super::direct::prerequisites as direct;
-pub use firewall::{FirewallProblem, OpenPorts};
+pub use firewall::{FirewallProblem, OpenPorts, source_filter};
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

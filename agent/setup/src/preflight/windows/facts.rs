@@ -1,14 +1,17 @@
 //! Reads the facts about this Windows machine, mostly from the registry.
 
 use super::firewall::{FirewallProfile, FirewallSettings};
-use super::{NameChecking, WindowsFacts};
+use super::{NameChecking, WindowsFacts, WindowsSources};
 use crate::preflight::change::Topic;
 use crate::preflight::machine::{disk, listen, listeners};
 use crate::preflight::{
     Check, Finding, PreflightContext, PreflightStage, Verdict, actions, finding, run_each,
 };
+use ha_core::base::network::Network;
+use ha_core::control::source_scope::SourceFilter;
 use ha_core::model::{PortRange, VirtualIp};
 use ha_os::{clock, machine, paths, users};
+use ha_vip_packet::host::Adapter;
 use std::net::IpAddr;
 use std::ptr::{null, null_mut};
 use windows_registry::{LOCAL_MACHINE, Value};
@@ -129,6 +132,21 @@ fn firewall() -> FirewallSettings {
             .display()
             .to_string(),
     }
+}
+
+/// `None` without the adapters, to whose subnets the rules can refer.
+pub(in crate::preflight) fn source_filter(adapters: &[Adapter]) -> Option<Box<dyn SourceFilter>> {
+    let addresses = adapters.iter().flat_map(|adapter| &adapter.addresses);
+    let subnets = Vec::from_iter(addresses.map(|(ip, prefix)| Network::of(*ip, *prefix)));
+    if subnets.is_empty() {
+        return None;
+    }
+    let is_in_domain = domain().ok().map(|name| name.is_some());
+    Some(Box::new(WindowsSources::new(
+        firewall(),
+        is_in_domain,
+        subnets,
+    )))
 }
 
 /// The local ports that setup should open.

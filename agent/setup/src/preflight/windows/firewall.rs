@@ -2,9 +2,11 @@
 //!
 //! A rule is a string of `Key=Value|` fields, in the format of \[MS-GPFAS\].
 
+use ha_core::base::network::{Network, address_and_prefix};
+use ha_core::control::source_scope::{AddressSpan, span};
 use ha_core::model::{PortRange, Protocol};
 use std::collections::BTreeSet;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 
 /// The settings of one profile, after Group Policy.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -69,6 +71,18 @@ impl FirewallSettings {
             .collect()
     }
 
+    /// The active rules of `profile` for this traffic, whichever clients they name.
+    pub(super) fn matching(
+        &self,
+        profile: &FirewallProfile,
+        target: Target,
+        port: u16,
+    ) -> impl Iterator<Item = Rule<'_>> {
+        let local = self.local_rules.iter().filter(|_| profile.uses_local_rules);
+        let rules = local.chain(&self.policy_rules).map(|text| Rule(text));
+        rules.filter(move |rule| rule.matches(profile.name, target, port, &self.program))
+    }
+
     pub(super) fn access(&self, profile: &FirewallProfile, target: Target, port: u16) -> Access {
         if !profile.enabled {
             return Access::Open;
@@ -76,16 +90,13 @@ impl FirewallSettings {
         if profile.blocks_all {
             return Access::Blocked("Block all incoming connections".to_owned());
         }
-        let local = self.local_rules.iter().filter(|_| profile.uses_local_rules);
-        let rules = local.chain(&self.policy_rules).map(|text| Rule(text));
-        let matching = rules.filter(|rule| rule.matches(profile.name, target, port, &self.program));
         let mut access = if profile.allows_by_default {
             Access::Open
         } else {
             Access::NoRule
         };
         let mut at_best = Access::Open;
-        for rule in matching {
+        for rule in self.matching(profile, target, port) {
             // A rule for the application has matched the local address.
             let (is_partial, limit) = match target {
                 Target::Agent | Target::Ping { .. } => (rule.names(&SOME_PEERS), Access::Open),
@@ -105,10 +116,10 @@ impl FirewallSettings {
     }
 }
 
-struct Rule<'a>(&'a str);
+pub(super) struct Rule<'a>(&'a str);
 
 impl<'a> Rule<'a> {
-    fn fields(&self) -> impl Iterator<Item = (&'a str, &'a str)> + use<'a> {
+    pub(super) fn fields(&self) -> impl Iterator<Item = (&'a str, &'a str)> + use<'a> {
         self.0.split('|').filter_map(|field| field.split_once('='))
     }
 
@@ -118,7 +129,7 @@ impl<'a> Rule<'a> {
             .map(|(_, value)| value)
     }
 
-    fn has(&self, key: &'static str, wanted: &str) -> bool {
+    pub(super) fn has(&self, key: &'static str, wanted: &str) -> bool {
         self.values(key)
             .any(|value| value.eq_ignore_ascii_case(wanted))
     }
@@ -128,7 +139,7 @@ impl<'a> Rule<'a> {
         self.values(key).next().is_none() || self.has(key, wanted)
     }
 
-    fn names(&self, prefixes: &[&str]) -> bool {
+    pub(super) fn names(&self, prefixes: &[&str]) -> bool {
         self.fields()
             .any(|(key, _)| prefixes.iter().any(|start| key.starts_with(start)))
     }
@@ -146,7 +157,7 @@ impl<'a> Rule<'a> {
         let is_limited = self.fields().any(|(key, _)| ["LA4", "LA6"].contains(&key));
         !is_limited
             || self
-                .values("LA4")
+                .values(if address.is_ipv4() { "LA4" } else { "LA6" })
                 .filter_map(addresses)
                 .any(|(first, last)| first <= address && address <= last)
     }
@@ -199,14 +210,11 @@ fn bounds<T: std::str::FromStr>(range: &str) -> Option<(T, T)> {
 }
 
 /// Also parses a subnet, with its mask or prefix length.
-fn addresses(range: &str) -> Option<(Ipv4Addr, Ipv4Addr)> {
-    let Some((address, mask)) = range.split_once('/') else {
-        return bounds(range);
-    };
-    let of_length = |length| Ipv4Addr::from(!u32::MAX.checked_shr(length).unwrap_or(0));
-    let mask = mask.parse().map(of_length).or_else(|_| mask.parse()).ok()?;
-    let address: Ipv4Addr = address.parse().ok()?;
-    Some((address & mask, address | !mask))
+pub(super) fn addresses(range: &str) -> Option<AddressSpan> {
+    match address_and_prefix(range) {
+        Ok((address, Some(prefix))) => Some(span(Network::of(address, prefix))),
+        _ => bounds(range),
+    }
 }
 
 /// A range as `netsh` and PowerShell take it, without its protocol.

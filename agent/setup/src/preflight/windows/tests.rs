@@ -295,3 +295,69 @@ fn an_icmp_check_needs_a_rule_for_echo_requests() {
         assert_eq!(remedy.contains(",10.0.0.0/24"), is_routed, "{remedy}");
     }
 }
+
+#[test]
+fn the_remote_addresses_of_the_rules_limit_a_port() {
+    use ha_core::control::source_scope::SourceScope::{Limited, Unknown, Unlimited};
+    use ha_core::control::source_scope::{Arrival, SourceFilter as _};
+    for (rules, is_in_domain, expected) in [
+        ("Allow", None, Unlimited),
+        ("Block", None, Unknown),
+        ("Allow|RA4=DNS|RA4=10.9.0.1", None, Unknown),
+        ("Allow Block|RA4=10.9.0.1", None, Unlimited),
+        (
+            "Allow|RA4=10.9.0.0/255.255.0.0",
+            None,
+            Limited(subnets("10.9.0.0/16")),
+        ),
+        (
+            "Allow|RA4=10.9.0.4-10.9.0.7|RA6=fd00::/8",
+            None,
+            Limited(subnets("10.9.0.4/30")),
+        ),
+        (
+            "Allow|RA4=LocalSubnet Block|RA4=10.0.0.0/25",
+            None,
+            Limited(subnets("10.0.0.128/25")),
+        ),
+        (
+            "Allow|RA4=LocalSubnet Block|RA4=DHCP",
+            None,
+            Limited(subnets("10.0.0.0/24")),
+        ),
+        (
+            "Allow|Profile=Domain|RA4=10.9.0.1 Allow|Profile=Public",
+            None,
+            Unlimited,
+        ),
+        (
+            "Allow|Profile=Domain|RA4=10.9.0.1 Allow|Profile=Public",
+            Some(true),
+            Limited(subnets("10.9.0.1")),
+        ),
+        (
+            "Allow|Profile=Domain Allow|Profile=Public|RA4=10.9.0.1",
+            Some(false),
+            Limited(subnets("10.9.0.1")),
+        ),
+    ] {
+        let mut settings = machine().firewall;
+        for rule in rules.split(' ') {
+            let text = format!("v2.26|Action={rule}|Active=TRUE|Dir=In|Protocol=6|LPort=9100|");
+            settings.local_rules.push(text);
+        }
+        let firewall = WindowsSources::new(settings, is_in_domain, subnets("10.0.0.0/24"));
+        let arrival = Arrival {
+            interface: "Ethernet",
+            address: [10, 0, 0, 1].into(),
+            protocol: Protocol::Tcp,
+            port: 9100,
+            is_tracked: true,
+        };
+        assert_eq!(firewall.scope(arrival), expected, "{rules}");
+    }
+}
+
+fn subnets(text: &str) -> Vec<ha_core::base::network::Network> {
+    vec![text.parse().unwrap()]
+}

@@ -71,7 +71,16 @@ impl Nft {
 
     /// Lists the whole ruleset without the contents of named sets. Returns within about 2 s.
     pub(crate) fn rules(&self) -> Result<serde_json::Value, VipError> {
-        let listed = self.output(&["-j", "-t", "list", "ruleset"], "", TIMEOUT)?;
+        self.listing(&["-j", "-t", "list", "ruleset"])
+    }
+
+    /// Like `rules`, with the contents of named sets.
+    pub(crate) fn rules_with_sets(&self) -> Result<serde_json::Value, VipError> {
+        self.listing(&["-j", "list", "ruleset"])
+    }
+
+    fn listing(&self, arguments: &[&str]) -> Result<serde_json::Value, VipError> {
+        let listed = self.output(arguments, "", TIMEOUT)?;
         serde_json::from_slice(&listed).map_err(|e| {
             VipError::Nft(format!(
                 "cannot parse the output of {}: {e}",

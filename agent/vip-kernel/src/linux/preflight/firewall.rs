@@ -7,10 +7,12 @@
 mod iptables;
 mod packet;
 mod rules;
+mod sources;
 #[cfg(test)]
 mod tests;
 
 pub(crate) use rules::ForeignRules;
+pub use sources::source_filter;
 
 use std::net::IpAddr;
 
@@ -142,6 +144,7 @@ fn first_packet(address: IpAddr, interface: &str, range: &PortRange) -> Packet {
         port: range.first,
         interface: interface.to_owned(),
         state: "new",
+        client: None,
     }
 }
 

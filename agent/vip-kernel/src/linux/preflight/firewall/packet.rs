@@ -27,6 +27,8 @@ pub(crate) struct Packet {
     pub(crate) interface: String,
     /// The connection tracking state.
     pub(crate) state: &'static str,
+    /// The source of an inbound packet. `None` stands for any client.
+    pub(crate) client: Option<IpAddr>,
 }
 
 impl Packet {
@@ -91,7 +93,10 @@ impl Packet {
                 ("th", "sport") => known(!self.inbound, json!(self.port)),
                 ("ip" | "ip6", _) if protocol != self.by_family("ip", "ip6") => Field::Absent,
                 ("ip" | "ip6", "daddr") => known(self.inbound, json!(self.address)),
-                ("ip" | "ip6", "saddr") => known(!self.inbound, json!(self.address)),
+                ("ip" | "ip6", "saddr") if self.inbound => {
+                    known(self.client.is_some(), json!(self.client))
+                }
+                ("ip" | "ip6", "saddr") => Field::Is(vec![json!(self.address)]),
                 ("ip", "protocol") | ("ip6", "nexthdr") => self.l4_protocol(),
                 ("tcp" | "udp" | "icmp" | "icmpv6" | "sctp" | "dccp" | "udplite", _) => {
                     Field::Absent
@@ -191,7 +196,7 @@ fn value_matches(value: &Value, wanted: &Value) -> MatchResult {
     }
 }
 
-fn address(value: &Value) -> Option<IpAddr> {
+pub(super) fn address(value: &Value) -> Option<IpAddr> {
     value.as_str()?.parse().ok()
 }
 

@@ -55,10 +55,12 @@ pub(crate) struct ForeignRules {
 
 impl ForeignRules {
     /// Reads the rules of this machine. Blocks for up to 6 s.
-    ///
-    /// `nft` shows only the names of iptables' extensions, and nothing of its legacy tables.
     pub(crate) fn load(nft: &Nft) -> Result<ForeignRules, VipError> {
-        let mut rules = ForeignRules::read(&nft.rules()?);
+        Ok(ForeignRules::read(&nft.rules()?).with_iptables())
+    }
+
+    /// `nft` shows only the names of iptables' extensions, and nothing of its legacy tables.
+    pub(super) fn with_iptables(mut self) -> ForeignRules {
         for (family, program, legacy) in [
             (
                 "ip",
@@ -72,13 +74,13 @@ impl ForeignRules {
             ),
         ] {
             let has_legacy = std::fs::read(legacy).is_ok_and(|names| !names.is_empty());
-            if (has_legacy || rules.has_extensions(family))
+            if (has_legacy || self.has_extensions(family))
                 && let Some(saved) = output_of(program)
             {
-                rules.replace(ForeignRules::read(&iptables::translate(family, &saved)));
+                self.replace(ForeignRules::read(&iptables::translate(family, &saved)));
             }
         }
-        Ok(rules)
+        self
     }
 
     /// Parses the output of `nft -j list ruleset`, skipping anything unrecognised.
@@ -108,6 +110,10 @@ impl ForeignRules {
             .chains
             .retain(|[_, table, _], _| !table.starts_with("ha_"));
         rules
+    }
+
+    pub(super) fn expressions(&self) -> impl Iterator<Item = &Value> {
+        self.chains.values().flatten().flatten()
     }
 
     fn has_extensions(&self, family: &str) -> bool {
@@ -283,7 +289,7 @@ impl RuleWalker<'_> {
         &mut self,
         [family, table, _]: &[String; 3],
         verdict: &Value,
-        doubts: Doubts,
+        mut doubts: Doubts,
         depth: usize,
     ) -> Option<PacketVerdict> {
         let (name, value) = verdict.as_object()?.iter().next()?;
@@ -301,6 +307,10 @@ impl RuleWalker<'_> {
             }
             _ => return None,
         };
+        // If the client is known, a condition that is still open is one that is not understood.
+        if self.packet.client.is_some() {
+            doubts.is_unreadable |= std::mem::take(&mut doubts.depends_on_client);
+        }
         let assumes_worst = doubts.is_unreadable && self.assume == Assume::Worst;
         let may_not_apply = doubts.depends_on_client || (doubts.is_unreadable && !assumes_worst);
         match outcome {

@@ -27,6 +27,7 @@ fn drops_of(protocol: Protocol, found: &ForeignRules) -> bool {
         port: 5022,
         interface: "eth0".to_owned(),
         state: "untracked",
+        client: None,
     };
     let mut bases = found.bases(&packet);
     bases.any(|base| found.stops(base, &packet, Assume::Best))
