@@ -65,6 +65,11 @@ impl Output {
         }
     }
 
+    /// The path of `--output-file`.
+    pub fn path(&self) -> Option<&'static std::path::Path> {
+        self.file.map(OutputFile::path)
+    }
+
     /// Keeps whole lines on a terminal too, for text that is pasted or parsed.
     pub fn unfolded(self) -> Self {
         Output {

@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::io::{self, Write as _};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use crate::exit::{Exit, Failure};
@@ -26,6 +26,10 @@ pub struct OutputFile {
 }
 
 impl OutputFile {
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
     /// Opens the file, so that a bad path fails before any request is sent.
     pub fn open(path: PathBuf, content: Content) -> Result<OutputFile, Failure> {
         let is_new = path.symlink_metadata().is_err();

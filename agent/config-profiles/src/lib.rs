@@ -179,11 +179,16 @@ impl Profile {
             .with_hooks(true)
             .template("setup")
             .render(&values, &Servers::Label(label));
-        let text = self.in_form(text)?;
-        Ok(format!(
-            "{ORIGIN}{}`. `ha-cli token create` reads this line.\n{text}",
-            self.name
-        ))
+        Ok(self.with_origin(&self.in_form(text)?))
+    }
+
+    /// Makes this profile the [`origin`] of a `cluster.toml`, so that further nodes join with it.
+    pub fn with_origin(&self, cluster_toml: &str) -> String {
+        let name = self.name;
+        if origin(cluster_toml).is_some_and(|found| found.name == name) {
+            return cluster_toml.to_owned();
+        }
+        format!("{ORIGIN}{name}`. `ha-cli token create` reads this line.\n{cluster_toml}")
     }
 
     fn values(

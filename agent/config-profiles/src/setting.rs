@@ -3,8 +3,10 @@
 use crate::{ProfileError, ports};
 use ha_core::base::network::address_and_prefix;
 
-/// The longest [`SettingKind::Text`], in bytes.
+/// The longest path or service name, in bytes.
 const TEXT_MAX: usize = 200;
+/// The shortest GUID or key. That excludes answers such as `y`, `yes` and `none`.
+const IDENTIFIER_MIN: usize = 5;
 
 /// The type of a value. No valid value can escape from a quoted TOML string.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,15 +17,18 @@ pub enum SettingKind {
     Name,
     /// A comma-separated list of distinct names.
     Names,
-    /// One line, such as a path, for a literal TOML string.
-    Text,
-    /// A service's name or, on Windows, its display name. Limited like `Text`.
+    /// A `Name` of at least 5 characters. Paragon lets its administrator choose a GUID, so it need
+    /// not be a UUID.
+    Guid,
+    /// An absolute path of Linux or Windows, for a literal TOML string.
+    Path,
+    /// A service's name or, on Windows, its display name, for a literal TOML string.
     Service,
     /// A port number.
     Port,
     /// Ports and ranges, such as `515,9100-9102,udp/161`. At least one is for TCP.
     Ports,
-    /// An access key of the application. Limited like `Name`.
+    /// An access key of the application. Limited like `Guid`.
     Key,
 }
 
@@ -72,7 +77,8 @@ impl Setting {
             "name" => SettingKind::Name,
             "names" => SettingKind::Names,
             "service" => SettingKind::Service,
-            "text" => SettingKind::Text,
+            "guid" => SettingKind::Guid,
+            "path" => SettingKind::Path,
             "port" => SettingKind::Port,
             "ports" => SettingKind::Ports,
             "key" => SettingKind::Key,
@@ -111,14 +117,25 @@ impl Setting {
                 is_name(value),
                 "a name of letters (A-Z, a-z), digits, `-`, `_` and `.`",
             ),
-            SettingKind::Key => (is_name(value), "a key of letters (A-Z, a-z) and digits"),
+            SettingKind::Key => (
+                is_identifier(value),
+                "a key of at least 5 letters (A-Z, a-z) and digits",
+            ),
+            SettingKind::Guid => (
+                is_identifier(value),
+                "a GUID of at least 5 letters (A-Z, a-z), digits and `-`, without braces",
+            ),
+            SettingKind::Path => (
+                is_text(value) && is_absolute(value),
+                "an absolute path without quotation marks, braces or `%`",
+            ),
             SettingKind::Port => (ports::number(value).is_some(), "a port from 1 to 65535"),
             SettingKind::Ports => (
                 ports::parse(value).is_some(),
                 "distinct ports or ranges from 1 to 65535, separated by commas, with `udp/` before a UDP port and at least one TCP port",
             ),
             SettingKind::Names => (are_names(value), "distinct names separated by commas"),
-            SettingKind::Text | SettingKind::Service => (
+            SettingKind::Service => (
                 is_text(value),
                 "one line without quotation marks, braces or `%`",
             ),
@@ -189,6 +206,18 @@ fn is_name(text: &str) -> bool {
         && text
             .bytes()
             .all(|b| b.is_ascii_alphanumeric() || b"-_.".contains(&b))
+}
+
+fn is_identifier(text: &str) -> bool {
+    is_name(text) && text.len() >= IDENTIFIER_MIN
+}
+
+/// `std::path` knows only the paths of the platform that it runs on.
+fn is_absolute(text: &str) -> bool {
+    matches!(
+        text.as_bytes(),
+        [b'/', ..] | [b'\\', b'\\', ..] | [b'A'..=b'Z' | b'a'..=b'z', b':', b'\\' | b'/', ..]
+    )
 }
 
 /// systemd expands `%` in the paths of a unit.

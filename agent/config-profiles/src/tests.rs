@@ -145,14 +145,14 @@ fn a_windows_node_gets_the_vendors_paths_and_services() {
     let template = NodeTemplate::new(&labels, &windows);
     let values = [
         ("install_dir", r"D:\Paragon"),
-        ("guid", "g-1"),
+        ("guid", "guid-1"),
         ("repository", r"\\nas\ims"),
     ];
     let text = template.write(&given(&values)).unwrap();
     for expected in [
         r"path = 'D:\Paragon\SPOC\conf\modules\spoc.conf'",
         "service = 'Dispatcher Paragon Spooler Controller'\nports = [5555]",
-        "guid = \"g-1\"",
+        "guid = \"guid-1\"",
         "serverGUID{n}={guid}",
         r"directory = '\\nas\ims'",
         r"['C:\Windows\System32\WindowsPowerShell",
@@ -160,9 +160,23 @@ fn a_windows_node_gets_the_vendors_paths_and_services() {
         assert!(text.contains(expected), "{expected}: {text}");
     }
     assert!(!text.contains("/bin/sh"), "{text}");
-    for bad in ["x'\ny = '", "{guid}", "%h", ""] {
+    for bad in ["/x'\ny = '", "/{guid}", "/%h", ""] {
         let values = [("install_dir", bad), values[1], values[2]];
         assert!(template.write(&given(&values)).is_err(), "{bad:?}");
+    }
+}
+
+#[test]
+fn yes_or_no_is_no_guid_path_or_key() {
+    let labels = ["spoc", "management", "repository"].map(str::to_owned);
+    let mut settings = NodeTemplate::new(&labels, &Platform::Linux).settings();
+    settings.extend(find("papercut").unwrap().settings());
+    for name in ["guid", "install_dir", "repository", "health_key"] {
+        let setting = settings.iter().find(|s| s.name == name).expect(name);
+        setting.value(Some(setting.example)).expect(name);
+        for answer in ["y", "n", "yes", "no", "none"] {
+            assert!(setting.value(Some(answer)).is_err(), "{name}={answer}");
+        }
     }
 }
 

@@ -1,9 +1,10 @@
-//! Writes the timing into the text of a `cluster.toml`, and keeps its comments and layout.
+//! Writes the timing or the quorum policy into the text of a `cluster.toml`, and keeps its comments
+//! and layout.
 
 use crate::old_keys::with_current_keys;
 use crate::units::ConfigDuration;
 use ha_core::base::time::format_duration;
-use ha_core::model::TimingSettings;
+use ha_core::model::{OnQuorumLoss, TimingSettings};
 use serde::Deserialize;
 use toml::de::DeTable;
 
@@ -17,12 +18,23 @@ struct File {
 struct Keys {
     timing: Option<String>,
     failover_timeout: Option<ConfigDuration>,
+    on_quorum_loss: Option<String>,
 }
 
 /// Returns a text from which `init` would derive `settings`. It always names the timing, and
 /// the timeout only if that differs. A file that needs no change, or is invalid, is returned as it is.
 pub fn with_timing(text: &str, settings: TimingSettings) -> String {
     changed(with_current_keys(text), settings).unwrap_or_else(|| text.to_owned())
+}
+
+/// Whether the file chooses `on_quorum_loss`, and does not merely have its default.
+pub fn states_quorum_policy(text: &str) -> bool {
+    toml::from_str::<File>(text).is_ok_and(|file| file.cluster.on_quorum_loss.is_some())
+}
+
+/// Sets `on_quorum_loss`. An invalid file is returned as it is.
+pub fn with_quorum_policy(text: &str, policy: OnQuorumLoss) -> String {
+    with_cluster_key(text, "on_quorum_loss", policy.word()).unwrap_or_else(|| text.to_owned())
 }
 
 fn changed(mut text: String, settings: TimingSettings) -> Option<String> {

@@ -6,10 +6,12 @@
 //!   machine --survey--> Machine ----------------------+                    +-- failure: undo
 //! ```
 //!
-//! With `--replace`, `existing` takes the request and the node from an `agent.toml` that is there.
+//! For a join on a member, and with `--replace`, `existing` takes the request and the node from the
+//! `agent.toml` that is there.
 //!
 //! `mode`, `node`, `plan` and `grants` are pure. Nothing changes on the machine before `apply`.
 
+mod allow;
 mod apply;
 mod change;
 mod cluster;
@@ -55,6 +57,8 @@ const NEXT: &str = "next: `ha-cli token create` prints the command for another s
 pub struct Report {
     pub text: String,
     pub json: Value,
+    /// The node is set up and stays, but its web UI is not.
+    pub has_failed: bool,
 }
 
 /// Plans the setup, asks for confirmation and carries it out. With `json` it never asks.
@@ -72,10 +76,9 @@ pub async fn run(options: Options, json: bool) -> Result<Report, SetupError> {
     if options.update {
         return update::run(&options, &layout, agent_toml, terminal);
     }
-    let (request, node) = match existing::node(&options, agent_toml.as_deref()) {
-        Some(node) => {
+    let (request, node) = match existing::keep(&options, &layout, agent_toml.as_deref()).await? {
+        Some((request, node)) => {
             layout.data_dir.clone_from(&node.config.data_dir);
-            let request = existing::request(&options, &layout, &node.config).await?;
             (request, node)
         }
         None => {
@@ -122,6 +125,7 @@ pub async fn run(options: Options, json: bool) -> Result<Report, SetupError> {
     let report = |result: &str, text: String| Report {
         text,
         json: to_json(result, &request, &node, &plan),
+        has_failed: false,
     };
     if plan.steps.is_empty() {
         let text = format!("{name} is already set up and running; nothing was changed");
@@ -177,6 +181,7 @@ pub async fn run(options: Options, json: bool) -> Result<Report, SetupError> {
     report.json["cluster"] = status.cluster.into();
     report.json["vip_owner"] = status.holder.into();
     report.json["web_ui"] = web.json();
+    report.has_failed = web.has_failed();
     Ok(report)
 }
 

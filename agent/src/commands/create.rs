@@ -15,6 +15,8 @@ use ha_setup_bootstrap::preview;
 use ha_trust::token::Token;
 use std::path::{Path, PathBuf};
 
+const DEFAULT_POLICY: &str = "note: the quorum policy is \"stop\", so the cluster serves only while a majority of its voters runs: see docs/concepts/quorum.md";
+
 /// The configuration of a new cluster.
 pub(super) enum ConfigSource {
     File(PathBuf),
@@ -81,6 +83,10 @@ pub(super) async fn init(
         stage: PreflightStage::Creating,
     };
     require_preflight(&context, skip_preflight).await?;
+    // This command asks nothing, so it has the result of `setup --yes`.
+    if !ha_config::states_quorum_policy(&text) && output != Output::Json {
+        eprintln!("{DEFAULT_POLICY}");
+    }
     let identity = ha_setup_bootstrap::create(&agent, parsed, text, id).await?;
     let message = format!(
         "created cluster {}; this node is {} ({})\nnext: {}",

@@ -14,6 +14,9 @@ pub(super) async fn setup(options: setup::Options, output: Output) -> Result<(),
         result => result?,
     };
     print_result(output, &report.text, &report.json);
+    if report.has_failed {
+        return Err(AlreadyReported.into());
+    }
     Ok(())
 }
 

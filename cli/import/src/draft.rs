@@ -183,7 +183,7 @@ fn subsection(keys: Table) -> Section {
 }
 
 /// Adds `[[key]]` sections, if there are any.
-fn append(parent: &mut Section, key: &str, sections: impl Iterator<Item = Section>) {
+pub(crate) fn append(parent: &mut Section, key: &str, sections: impl Iterator<Item = Section>) {
     let sections: ArrayOfTables = sections.collect();
     if !sections.is_empty() {
         parent.insert(key, Item::ArrayOfTables(sections));

@@ -16,6 +16,7 @@ mod names;
 mod outline;
 mod pattern;
 mod position;
+mod profile;
 mod secrets;
 mod validation;
 mod value;
@@ -24,6 +25,7 @@ mod vips;
 pub use export::{ActiveServer, Difference, ExportError, ExportResult, export};
 pub use findings::{Finding, FindingLevel, LineCounts};
 pub use outline::{SectionName, Selection, SelectionError};
+pub use profile::{Adoption, AdoptionError, ProfileMatch};
 pub use vips::VirtualIp;
 
 use draft::ClusterDraft;

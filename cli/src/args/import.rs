@@ -21,6 +21,10 @@ pub struct ImportArgs {
     /// A machine that will run an agent; servers at this address are assigned to it (repeatable)
     #[arg(long, value_name = "NAME=ADDRESS", value_parser = node)]
     pub node: Vec<Node>,
+    /// Give the application's services this profile's checks, balancing and hooks instead of
+    /// HAProxy's; the report names the profile that fits
+    #[arg(long, value_name = "NAME")]
+    pub profile: Option<String>,
     /// Import only this section and those that it uses, such as its backends (repeatable)
     #[arg(long, value_name = "SECTION", value_delimiter = ',', value_parser = ha_core::base::list::item)]
     pub only: Vec<String>,

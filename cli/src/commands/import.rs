@@ -2,6 +2,7 @@
 
 mod report;
 mod rerun;
+mod site;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -15,6 +16,7 @@ use super::Context;
 use super::input::{self, unreadable};
 use crate::args::ImportArgs;
 use crate::exit::{Exit, Failure};
+use site::Site;
 
 /// The JSON output. `cluster` is `null` if the import is refused.
 #[derive(Serialize)]
@@ -31,6 +33,13 @@ struct Document<'a> {
     left_out: &'a [SectionName],
     /// The command that imports the sections that can be converted, if there are any.
     rerun: Option<&'a str>,
+    /// The profile of the application that the frontends serve.
+    profile: Option<&'a str>,
+    /// What `--profile` changes, or would change.
+    profile_changes: &'a [String],
+    on_quorum_loss: Option<&'a str>,
+    /// The command that creates a cluster from the result.
+    setup: Option<&'a str>,
 }
 
 /// Converts local files without contacting an agent.
@@ -52,11 +61,15 @@ pub(super) fn run(ctx: &Context, args: &ImportArgs) -> Result<Exit, Failure> {
     let imported = ha_import::import_selected(&request, &selection).map_err(wrong_selection)?;
     let lost = imported.count.refused;
     let is_accepted = imported.is_valid && (lost == 0 || args.partial);
-    let cluster = is_accepted.then_some(imported.cluster.as_str());
+    let file = ctx.out.path().filter(|_| !ctx.out.is_json());
+    let site = is_accepted.then(|| Site::new(&imported.cluster, args.profile.as_deref(), file));
+    let site = site.transpose()?;
+    let site = site.as_ref();
+    let cluster = site.map(|site| site.cluster.as_str());
     let rerun = if is_accepted || imported.exceeds_limit {
         None
     } else {
-        ha_import::sections_to_skip(&request, &selection).map(|names| rerun::with_skipped(&names))
+        ha_import::sections_to_skip(&request, &selection).map(|names| rerun::with("--skip", &names))
     };
     if ctx.out.is_json() {
         ctx.out.json(&Document {
@@ -68,11 +81,18 @@ pub(super) fn run(ctx: &Context, args: &ImportArgs) -> Result<Exit, Failure> {
             warnings: &imported.warnings,
             left_out: &imported.left_out,
             rerun: rerun.as_deref(),
+            profile: site
+                .and_then(|site| site.profile)
+                .map(|profile| profile.name),
+            profile_changes: site.map_or(&[], |site| &site.changes),
+            on_quorum_loss: site.map(|site| site.on_quorum_loss.word()),
+            setup: site.map(|site| site.setup.as_str()),
         })?;
     } else {
         report::print(&imported, args.node.is_empty());
-        if let Some(cluster) = cluster {
-            ctx.out.document(cluster)?;
+        if let Some(site) = site {
+            report::print_next_steps(site);
+            ctx.out.document(&site.cluster)?;
         }
     }
     if cluster.is_some() {

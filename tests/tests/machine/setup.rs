@@ -1,7 +1,9 @@
 //! `ha-agent setup` on booted machines, with the commands of the Dispatcher guide, and behind
 //! firewalls.
 
+mod allow;
 mod guides;
+mod migration;
 mod rejoin;
 mod repair;
 mod replacement;

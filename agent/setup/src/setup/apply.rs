@@ -151,7 +151,10 @@ impl Work<'_> {
             }
             Action::Enter
                 if self.request.rejoins()
-                    && let Membership::Join { address, token } = &self.request.membership =>
+                    && let Membership::Join {
+                        address,
+                        token: Some(token),
+                    } = &self.request.membership =>
             {
                 self.rejoin(address, token, progress).await?;
             }
@@ -193,6 +196,14 @@ impl Work<'_> {
                     () = stop.received() => return Err(StepError::Interrupted),
                     status = client.wait_until_healthy(&self.request.name, owner_expected) => status?,
                 };
+                // A joining node did not know the services at its preflight.
+                if matches!(self.request.membership, Membership::Join { .. })
+                    && let Some(cluster) = self.open_ports(progress, |_| None).await
+                {
+                    for warning in preflight::scope::warnings(&self.node.config, &cluster) {
+                        note(&warning.to_string());
+                    }
+                }
             }
         }
         Ok(())
@@ -240,7 +251,7 @@ impl Work<'_> {
             }
             Membership::Join { address, token } => {
                 context.member = Some(address);
-                context.authority = Some(token.authority);
+                context.authority = token.as_ref().map(|token| token.authority);
                 context.stage = PreflightStage::Joining;
             }
         }
@@ -317,7 +328,12 @@ impl Work<'_> {
                 let backup = backup.as_ref().clone();
                 ha_setup_bootstrap::restore(config, backup, None, Some(timing.timing)).await?;
             }
-            Membership::Join { address, token } => {
+            // The node is a member already.
+            Membership::Join { token: None, .. } => {}
+            Membership::Join {
+                address,
+                token: Some(token),
+            } => {
                 let check = (!self.skip_preflight).then_some(preflight::survivor::before_join as _);
                 super::replacement::recheck(self.request, address, token).await?;
                 let joined = match self.request.predecessor() {

@@ -35,6 +35,8 @@ pub enum SetupError {
     #[error(transparent)]
     Mode(#[from] ModeError),
     #[error(transparent)]
+    Allow(#[from] super::allow::AllowError),
+    #[error(transparent)]
     Restore(#[from] RestoreError),
     #[error(transparent)]
     Replace(#[from] ReplaceError),
@@ -106,6 +108,10 @@ pub enum OptionError {
     Token(TokenError),
     #[error("specify a configuration with --profile or --cluster")]
     NoConfiguration,
+    #[error(
+        "the --cluster file belongs to the profile {profile}: use `--profile {profile}`, or remove the file's comment that names it"
+    )]
+    OtherProfile { profile: &'static str },
     #[error("the host name {:?} cannot name a node: add --name NAME", .host)]
     NoName { host: String },
     #[error("cannot resolve --join {address}: {why}. Use the HOST:PORT of a member")]

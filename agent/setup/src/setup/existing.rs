@@ -1,10 +1,10 @@
-//! `--replace` on a machine that already has its `agent.toml`, which then stays as it is.
+//! A join on a machine that already has its `agent.toml`, which then stays as it is.
 //!
-//! The node either rejoins, or is a member already because the command is being repeated. Only the
-//! cluster can tell these apart, so this module asks it before anything is planned.
+//! The node either is a member already, or rejoins because of `--replace`. Only the cluster can tell
+//! these apart, so this module asks it before anything is planned.
 
 use super::cluster::{self, Client};
-use super::error::{OptionError, ReplaceError, SetupError, SystemError};
+use super::error::{ReplaceError, SetupError, SystemError};
 use super::mode::Mode;
 use super::node::{Layout, Membership, Node, Request};
 use super::options::Options;
@@ -44,25 +44,48 @@ struct Evidence {
     has_other_ca: bool,
 }
 
-/// The node in `agent_toml`, if the options ask to bring it back.
-pub(super) fn node(options: &Options, agent_toml: Option<&str>) -> Option<Node> {
-    Node::existing(agent_toml.filter(|_| options.replace)?)
+/// The request of a join that keeps `agent_toml`. `None` if setup must plan that file itself.
+pub(super) async fn keep(
+    options: &Options,
+    layout: &Layout,
+    agent_toml: Option<&str>,
+) -> Result<Option<(Request, Node)>, SetupError> {
+    let Some(address) = &options.join else {
+        return Ok(None);
+    };
+    let Some(node) = agent_toml.and_then(Node::existing) else {
+        return Ok(None);
+    };
+    // A member needs no token, so a missing or damaged one is no error yet.
+    let token = options.token.as_deref().and_then(|text| text.parse().ok());
+    let evidence = Evidence::collect(&node.config, address, token.as_ref()).await?;
+    if !options.replace && !evidence.works_in_this_cluster() {
+        return Ok(None);
+    }
+    let request = request(options, layout, &node.config, address, evidence).await?;
+    Ok(Some((request, node)))
 }
 
-pub(super) async fn request(
+async fn request(
     options: &Options,
     layout: &Layout,
     config: &AgentConfig,
+    address: &str,
+    evidence: Evidence,
 ) -> Result<Request, SetupError> {
     check_options(options, layout, config)?;
-    let address = options.join.clone().unwrap_or_default();
-    let token = options.token.as_deref().ok_or(OptionError::NoToken)?;
-    let token: Token = token.parse().map_err(OptionError::Token)?;
-    let evidence = Evidence::collect(config, &address, &token).await?;
-    let preview = if evidence.is_active_member() {
+    let mut token = None;
+    let preview = if !options.replace || evidence.is_active_member() {
+        if evidence.listed.is_none() {
+            note_kept(
+                config,
+                &format!("{address} does not answer as a member of its cluster"),
+            );
+        }
         None
     } else {
-        let answer = preview::ask(&address, &token, &config.name, JOIN_TIMEOUT).await;
+        let token = token.insert(options.join_token()?);
+        let answer = preview::ask(address, token, &config.name, JOIN_TIMEOUT).await;
         match answer {
             Ok(preview) => {
                 evidence.check_rejoin(config, &preview)?;
@@ -96,7 +119,10 @@ pub(super) async fn request(
         labels: config.node_labels.labels.iter().cloned().collect(),
         template: NodeTemplate::new(&[], &layout.platform),
         settings: Vec::new(),
-        membership: Membership::Join { address, token },
+        membership: Membership::Join {
+            address: address.to_owned(),
+            token,
+        },
     })
 }
 
@@ -147,7 +173,7 @@ impl Evidence {
     async fn collect(
         config: &AgentConfig,
         address: &str,
-        token: &Token,
+        token: Option<&Token>,
     ) -> Result<Evidence, SystemError> {
         let is_running = service::query().is_ok_and(|status| status == Status::Running);
         let identity = match Identity::load(&config.data_dir) {
@@ -170,7 +196,8 @@ impl Evidence {
             own_status.is_some_and(|status| cluster::fault(&status, &config.name, false).is_none());
         let has_other_ca = Keyring::load(&config.data_dir).is_ok_and(|keyring| {
             let mut authorities = keyring.authorities.iter();
-            !authorities.any(|ca| ha_trust::digest(ca) == token.authority)
+            token
+                .is_some_and(|token| !authorities.any(|ca| ha_trust::digest(ca) == token.authority))
         });
         Ok(Evidence {
             listed,

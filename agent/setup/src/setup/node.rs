@@ -15,6 +15,7 @@ use std::path::PathBuf;
 
 /// Begins the comment in `agent.toml` by which a later run recognises its own plan.
 const ORIGIN: &str = "# `ha-agent setup` ";
+const CREATED: &str = "created the cluster from ";
 
 /// The options, completed by detection and by the user's answers.
 pub(super) struct Request {
@@ -63,7 +64,8 @@ pub(super) enum Membership {
     },
     Join {
         address: String,
-        token: Token,
+        /// `None` on a machine that is a member already.
+        token: Option<Token>,
     },
     Restore {
         backup: Box<Backup>,
@@ -110,13 +112,14 @@ impl Node {
 /// Generates and validates `agent.toml`.
 pub(super) fn describe(request: &Request, layout: &Layout) -> Result<Node, PlanError> {
     let origin = match &request.membership {
-        Membership::Create { source, .. } => format!("created the cluster from {source}"),
+        Membership::Create { source, .. } => format!("{CREATED}{source}"),
         Membership::Restore { backup, .. } => {
             format!("restored the cluster from the backup of {}", backup.made)
         }
-        Membership::Join { token, .. } => {
-            format!("joined the cluster with CA {}", token.authority.short())
-        }
+        Membership::Join { token, .. } => match token {
+            Some(token) => format!("joined the cluster with CA {}", token.authority.short()),
+            None => "joined the cluster".to_owned(),
+        },
     };
     // TOML's basic strings and arrays accept JSON's notation.
     let quoted = |text: &str| serde_json::Value::from(text);
@@ -177,6 +180,11 @@ pub(super) fn repaired_services(config: &AgentConfig) -> Vec<&str> {
 /// What setup did when it wrote this `agent.toml`. `None` if somebody else wrote it.
 pub(super) fn origin(text: &str) -> Option<&str> {
     text.lines().find_map(|line| line.strip_prefix(ORIGIN))
+}
+
+/// The source from which setup created the cluster, if it did so when it wrote this `agent.toml`.
+pub(super) fn source(text: &str) -> Option<&str> {
+    origin(text)?.strip_prefix(CREATED)
 }
 
 /// How an existing `agent.toml` contradicts the planned one. Additions by the user do not count.

@@ -2,7 +2,8 @@
 
 use super::error::OptionError;
 use ha_config::VipMode;
-use ha_core::model::Timing;
+use ha_core::model::{OnQuorumLoss, Timing};
+use ha_trust::token::Token;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
@@ -22,6 +23,8 @@ const EXAMPLES: &str = "Examples:
   ha-cli token create
   # On each other server:
   ha-agent setup --join 10.0.0.1:7400 --token TOKEN --profile paragon
+  # With an imported or saved configuration:
+  ha-agent setup --profile paragon --cluster cluster.toml
   # After losing all servers:
   ha-agent setup --restore FILE --profile paragon";
 
@@ -29,8 +32,9 @@ const EXAMPLES: &str = "Examples:
 #[derive(clap::Args, Default)]
 #[command(after_help = EXAMPLES)]
 pub struct Options {
-    /// The application's profile; see `ha-cli profile list`.
-    #[arg(long, conflicts_with = "cluster")]
+    /// The application's profile; see `ha-cli profile list`. With --cluster, it gives only this
+    /// node's labels, files and actions.
+    #[arg(long)]
     pub(super) profile: Option<String>,
     /// Create a cluster with this virtual IP and prefix length, such as 10.0.0.100/24.
     #[arg(long, value_name = "IP/LENGTH", conflicts_with_all = ["join", "cluster"])]
@@ -49,11 +53,16 @@ pub struct Options {
     /// How the load balancer probes. `tcp` needs Linux nodes with nftables [default: http].
     #[arg(long, value_name = "PROTOCOL", value_parser = ["http", "tcp"], requires = "probe_allow", conflicts_with_all = ["join", "cluster"])]
     pub(super) probe_protocol: Option<String>,
-    /// Whether the last running server keeps serving when the new cluster has lost quorum
+    /// Whether the last running server keeps serving when the new cluster has lost quorum. Without
+    /// it, setup takes the policy in the --cluster file, or asks. With --yes it does not ask
     /// [default: stop].
-    #[arg(long, value_name = "POLICY", value_parser = ["stop", "serve"], conflicts_with_all = ["join", "cluster"])]
+    #[arg(long, value_name = "POLICY", value_parser = ["stop", "serve"], conflicts_with = "join")]
     pub(super) on_quorum_loss: Option<String>,
-    /// Create a cluster from your own cluster.toml instead of a profile.
+    /// Admit only these addresses and networks, separated by commas, to the new cluster's services,
+    /// or `all` [default: ask if this machine's firewall limits their ports].
+    #[arg(long, value_name = "NETWORKS", num_args = 1.., conflicts_with_all = ["join", "restore", "update"])]
+    pub(super) allow: Option<Vec<String>>,
+    /// Create a cluster with the services in your own cluster.toml.
     #[arg(long, value_name = "FILE", conflicts_with = "join")]
     pub(super) cluster: Option<PathBuf>,
     /// The new cluster's timing: wan, or lan or fast for physical machines at one site [default: the
@@ -140,6 +149,17 @@ impl Options {
     /// Whether the cluster gets a new configuration, which a join and a restore do not give it.
     pub(super) fn creates_cluster(&self) -> bool {
         self.join.is_none() && self.restore.is_none()
+    }
+
+    pub(super) fn join_token(&self) -> Result<Token, OptionError> {
+        let text = self.token.as_deref().ok_or(OptionError::NoToken)?;
+        text.parse().map_err(OptionError::Token)
+    }
+
+    pub(super) fn on_quorum_loss(&self) -> Option<OnQuorumLoss> {
+        let word = self.on_quorum_loss.as_deref()?;
+        let policies = [OnQuorumLoss::Stop, OnQuorumLoss::Serve];
+        policies.into_iter().find(|policy| policy.word() == word)
     }
 
     pub(super) fn vip_mode(&self) -> Option<VipMode> {

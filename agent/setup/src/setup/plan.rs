@@ -8,7 +8,7 @@ use super::error::{PlanError, SetupError};
 use super::firewall::{self, ClosedPorts, Reversible};
 use super::grants::{self, Access};
 use super::node::{self, Layout, Membership, Node, Request};
-use super::{replacement, restarts, restore, rsc, timing};
+use super::{replacement, restarts, restore, rsc, timing, undefined};
 use ha_config::{AgentConfig, VipMode, parse_cluster};
 use ha_config_profiles::Platform;
 use ha_core::model::{ClusterConfig, PortRange, Role};
@@ -205,6 +205,8 @@ pub(super) fn plan(
         plan.notes.extend(super::routing::note(request));
         plan.notes.extend(replacement::notes(request, &node.config));
         plan.notes.extend(restore::notes(request, &node.config));
+        plan.notes
+            .extend(undefined::note(&request.membership, &node.config));
     }
     plan.notes.extend(restarts::notes(request, &node.config));
     let start = "start the service, and start it at every boot";

@@ -2,13 +2,13 @@
 
 use super::error::{AddressError, OptionError, SetupError};
 use super::mode::{self, Mode, Server, Site};
-use super::node::{Layout, Membership, Request};
+use super::node::{self, Layout, Membership, Request};
 use super::options::{CLUSTER_PORT, Options, listen_address};
 use super::routing::RoutingChoice;
 use super::terminal::{Terminal, note};
-use super::{platform, restore, survey, timing};
+use super::{allow, platform, quorum_loss, restore, survey, timing};
 use ha_config::agent_file::is_name;
-use ha_config::{AgentConfig, NodeNames, cluster_warnings, parse_cluster};
+use ha_config::{AgentConfig, NodeNames, Problems, cluster_warnings, parse_cluster};
 use ha_config_profiles::{NodeTemplate, Platform, Profile, Setting, SettingKind};
 use ha_core::base::network::Network;
 use ha_core::model::{OnQuorumLoss, Role, VirtualIp, native};
@@ -16,6 +16,7 @@ use ha_core::state::labels::NodeLabels;
 use ha_proto::control::JoinPreview;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _, UdpSocket};
+use std::path::Path;
 
 /// The profile setting behind `--virtual-ip`.
 const VIRTUAL_IP: &str = "virtual_ip";
@@ -33,6 +34,7 @@ pub(super) async fn request(
     terminal: Terminal,
 ) -> Result<Request, SetupError> {
     let mut profile = profile(options, terminal)?;
+    let earlier_source = existing.and_then(node::source);
     let existing = existing.and_then(|text| AgentConfig::parse("agent.toml", text).ok());
     let name = match options.name.as_ref().or(existing.as_ref().map(|c| &c.name)) {
         Some(name) => name.clone(),
@@ -74,14 +76,14 @@ pub(super) async fn request(
         let is_given = options.set.iter().any(|(name, _)| name == setting.name);
         is_given || (is_planned && survey::default_service(setting, layout).is_some())
     });
-    let of_cluster = profile.filter(|_| options.creates_cluster());
+    let of_cluster = profile.filter(|_| options.creates_cluster() && options.cluster.is_none());
     let of_cluster = of_cluster.map_or_else(Vec::new, |p| p.settings_by_label());
     let all = [of_cluster.as_slice(), &template.settings()].concat();
     if backup.is_some() {
         // A backup must not choose the paths and services to which the agent gets access.
         facts.retain(|fact, _| {
             all.iter()
-                .any(|s| s.name == fact && s.kind == SettingKind::Name)
+                .any(|s| s.name == fact && s.kind == SettingKind::Guid)
         });
     }
     let (cluster_values, mut settings): (Values, Values) = values(options, &all, &facts, terminal)?
@@ -130,12 +132,11 @@ pub(super) async fn request(
         membership = self::membership(options, profile, cluster_values, true)?;
         routing.write(&mut membership);
     }
-    let membership = with_cluster_settings(membership, &mode, options, terminal)?;
     let listen = match options.listen.or(existing.map(|config| config.listen)) {
         Some(listen) => listen,
         None => listen(&membership, terminal)?,
     };
-    Ok(Request {
+    let mut request = Request {
         preview,
         existing: None,
         name,
@@ -146,7 +147,22 @@ pub(super) async fn request(
         template,
         settings,
         membership,
-    })
+    };
+    if options.creates_cluster() {
+        request.membership = if survey::has_node(layout)? {
+            as_created(request.membership, earlier_source, &request.mode, options)?
+        } else {
+            let node = node::describe(&request, layout)?;
+            with_cluster_settings(
+                request.membership,
+                &node.config,
+                &request.mode,
+                options,
+                terminal,
+            )?
+        };
+    }
+    Ok(request)
 }
 
 fn site(
@@ -166,7 +182,7 @@ fn site(
             // The failover-only form has none.
             file.config.frontends.clear();
         }
-        if options.on_quorum_loss.as_deref() == Some(OnQuorumLoss::Serve.word()) {
+        if options.on_quorum_loss() == Some(OnQuorumLoss::Serve) {
             site.native_obstacles.push(NO_SURVIVOR.to_owned());
         }
         let unsupported = native::unsupported(&file.config, file.failover_timeout);
@@ -178,17 +194,76 @@ fn site(
     Ok(site)
 }
 
-/// Writes the timing and `on_quorum_loss` of a new cluster.
+/// Writes the timing, `on_quorum_loss` and `allow` of a new cluster.
 fn with_cluster_settings(
     membership: Membership,
+    node: &AgentConfig,
     mode: &Mode,
     options: &Options,
     terminal: Terminal,
 ) -> Result<Membership, SetupError> {
     let membership = timing::choose(membership, options.timing)?;
-    match mode.is_for_native {
-        true => Ok(timing::for_native(membership)?),
-        false => Ok(super::quorum_loss::choose(membership, options, terminal)?),
+    let membership = if mode.is_for_native {
+        timing::for_native(membership)?
+    } else {
+        // `--yes` suppresses the question, because a script may run on a terminal.
+        quorum_loss::choose(membership, options.on_quorum_loss(), |cluster| {
+            !options.yes && quorum_loss::ask(node, cluster, terminal)
+        })?
+    };
+    let membership = allow::choose(membership, options, terminal)?;
+    if let (Some(file), Membership::Create { text, .. }) = (&options.cluster, &membership)
+        && has_additions(file, text)?
+    {
+        let file = file.display();
+        note(&format!(
+            "note: setup adds settings that {file} lacks, and `ha-cli apply` of that file would remove them: afterwards, run `ha-cli config show --output-file {file}`"
+        ));
+    }
+    Ok(membership)
+}
+
+/// Whether `text` has settings or a profile that the user's `file` lacks. The timing does not count,
+/// because a file without it keeps the cluster's.
+fn has_additions(file: &Path, text: &str) -> Result<bool, Problems> {
+    let own = ha_config::read(file)?;
+    let name = file.display().to_string();
+    let has_other_settings =
+        parse_cluster(&name, &own)?.config != parse_cluster(&name, text)?.config;
+    let has_profile = |text| ha_config_profiles::origin(text).is_some();
+    Ok(has_other_settings || has_profile(&own) != has_profile(text))
+}
+
+/// On a node that is set up, setup asks nothing about the cluster, and keeps the first run's
+/// answers. `earlier` is that run's source.
+fn as_created(
+    membership: Membership,
+    earlier: Option<&str>,
+    mode: &Mode,
+    options: &Options,
+) -> Result<Membership, SetupError> {
+    if options.allow.is_some() {
+        note("note: --allow does not change an existing cluster: use `ha-cli config edit`");
+    }
+    match (membership, earlier) {
+        // The file and the cluster's configuration may both have changed since.
+        (Membership::Create { text, .. }, Some(source)) if options.cluster.is_some() => {
+            note("note: --cluster does not change an existing cluster: use `ha-cli apply`");
+            let source = source.to_owned();
+            Ok(Membership::Create { source, text })
+        }
+        (membership, _) => {
+            let membership = timing::choose(membership, options.timing)?;
+            if mode.is_for_native {
+                return Ok(timing::for_native(membership)?);
+            }
+            let served = earlier.is_some_and(quorum_loss::was_serve_chosen);
+            Ok(quorum_loss::choose(
+                membership,
+                options.on_quorum_loss(),
+                |_| served,
+            )?)
+        }
     }
 }
 
@@ -314,12 +389,11 @@ fn membership(
     is_failover_only: bool,
 ) -> Result<Membership, SetupError> {
     if let Some(address) = options.join.clone() {
-        let token = options.token.as_deref().ok_or(OptionError::NoToken)?;
-        let token = token.parse().map_err(OptionError::Token)?;
+        let token = Some(options.join_token()?);
         return Ok(Membership::Join { address, token });
     }
     let (source, text) = match (profile, &options.cluster) {
-        (Some(profile), _) => {
+        (Some(profile), None) => {
             let text = profile
                 .failover_only(is_failover_only)
                 .write_by_label(&values)?;
@@ -339,19 +413,32 @@ fn membership(
             };
             (format!("profile {}{form}{values}", profile.name), text)
         }
-        (None, Some(file)) => {
-            let text = ha_config::read(file)?;
+        (_, Some(file)) => {
+            let mut text = ha_config::read(file)?;
             let name = file.display().to_string();
             parse_cluster(&name, &text)?;
             for warning in cluster_warnings(&name, &text, &NodeNames::default()) {
                 note(&format!("warning: {warning}"));
             }
             let digest = ha_trust::digest(text.as_bytes()).short();
+            if let Some(profile) = profile {
+                text = with_profile(&text, profile)?;
+            }
             (format!("the file with digest {digest}"), text)
         }
         (None, None) => return Err(OptionError::NoConfiguration.into()),
     };
     Ok(Membership::Create { source, text })
+}
+
+/// Names the profile in the user's file, so that further nodes join with it.
+fn with_profile(text: &str, profile: Profile) -> Result<String, OptionError> {
+    match ha_config_profiles::origin(text) {
+        Some(other) if other.name != profile.name => Err(OptionError::OtherProfile {
+            profile: other.name,
+        }),
+        _ => Ok(profile.with_origin(text)),
+    }
 }
 
 fn name(terminal: Terminal) -> Result<String, OptionError> {
@@ -452,6 +539,38 @@ mod tests {
                 .to_string()
                 .contains("management")
         );
+    }
+
+    #[test]
+    fn a_file_gets_the_profile_unless_it_has_another() {
+        let paragon = ha_config_profiles::find("paragon").unwrap();
+        let named = with_profile("[cluster]\n", paragon).unwrap();
+        assert_eq!(ha_config_profiles::origin(&named).unwrap().name, "paragon");
+        assert_eq!(with_profile(&named, paragon).unwrap(), named);
+        let other = with_profile(&named, ha_config_profiles::find("phoenix").unwrap());
+        assert!(other.unwrap_err().to_string().contains("--profile paragon"));
+    }
+
+    #[test]
+    fn a_repeated_setup_keeps_the_first_runs_file_and_answer() {
+        let repeated = |options: &Options, source: &str, earlier: &str| {
+            let membership = Membership::Create {
+                source: source.to_owned(),
+                text: "virtual_ip = [{ name = 'a', address = '10.0.0.9/24' }]".to_owned(),
+            };
+            match as_created(membership, Some(earlier), &Mode::default(), options) {
+                Ok(Membership::Create { source, .. }) => source,
+                _ => panic!("{source} is refused"),
+            }
+        };
+        let mut options = Options::default();
+        let served = "profile a, on_quorum_loss=serve";
+        assert_eq!(repeated(&options, "profile a", served), served);
+        assert_ne!(repeated(&options, "profile b", served), served);
+        options.on_quorum_loss = Some("stop".to_owned());
+        assert_ne!(repeated(&options, "profile a", served), served);
+        options.cluster = Some("cluster.toml".into());
+        assert_eq!(repeated(&options, "new file", "old file"), "old file");
     }
 
     #[test]

@@ -8,7 +8,7 @@ use super::web::networks;
 use ha_config::{VipMode, parse_cluster};
 use ha_core::base::network::Network;
 use ha_core::control::vip_segment::has_address_in;
-use ha_core::model::{OWNER_PROBE_PORT, Role, VirtualIp};
+use ha_core::model::{OWNER_PROBE_PORT, OnQuorumLoss, Role, VirtualIp};
 use ha_node_host::local_address;
 
 const ROUTED_QUESTION: &str = "This machine has no address in the virtual IP's subnet. Will a router or a cloud's load balancer bring it to its owner? Answer no on an ordinary LAN [y/N]";
@@ -32,7 +32,7 @@ impl RoutingChoice {
         let (Membership::Create { source, text }, None) = (membership, &options.cluster) else {
             return Ok(RoutingChoice::default());
         };
-        let needs_segment = options.on_quorum_loss.as_deref() == Some("serve")
+        let needs_segment = options.on_quorum_loss() == Some(OnQuorumLoss::Serve)
             || options.vip_mode() == Some(VipMode::Native)
             || (options.failover_only && ha_os::WINDOWS);
         let vips = parse_cluster(source, text)?.config.virtual_ips;

@@ -24,6 +24,10 @@ impl Terminal {
         }
     }
 
+    pub(super) fn is_interactive(self) -> bool {
+        self.interactive
+    }
+
     /// Asks until `parse` accepts the answer. Returns `None` without a terminal, or at its end.
     pub(super) fn ask<T, E: Display>(
         self,

@@ -1,9 +1,26 @@
 //! Finds the actions and files that a cluster expects in a node's `agent.toml`. No I/O.
 
+use super::node::Membership;
 use ha_config::{AgentConfig, VipMode};
 use ha_core::model::check::CheckKind;
 use ha_core::model::{Check, ClusterConfig, Destination, DigestSource, Server};
 use std::collections::BTreeSet;
+
+/// Says what a new cluster's file expects of this node in vain.
+pub(super) fn note(membership: &Membership, node: &AgentConfig) -> Option<String> {
+    let Membership::Create { text, .. } = membership else {
+        return None;
+    };
+    let cluster = membership.cluster().ok()??;
+    let missing = Vec::from_iter(list(&cluster, node)).join("; ");
+    if missing.is_empty() {
+        return None;
+    }
+    let profile = ha_config_profiles::origin(text).map_or("NAME", |profile| profile.name);
+    Some(format!(
+        "agent.toml will lack {missing}. `--profile {profile}` adds those of a profile; define the others after setup"
+    ))
+}
 
 /// Names each action and file that `node` lacks, with the part of `cluster` that needs it.
 pub(super) fn list(cluster: &ClusterConfig, node: &AgentConfig) -> BTreeSet<String> {

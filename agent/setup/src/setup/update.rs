@@ -30,6 +30,7 @@ pub(super) fn run(
     let report = |result: &str, text: String| Report {
         text,
         json: json!({ "result": result, "changed": result == "done", "name": new.name, "repairs": added }),
+        has_failed: false,
     };
     let (name, list) = (&new.name, added.join(", "));
     if added.is_empty() {

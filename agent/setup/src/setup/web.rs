@@ -178,6 +178,10 @@ impl WebOutcome {
         result.map_err(|why| self.errors.push(why.to_string())).ok()
     }
 
+    pub(super) fn has_failed(&self) -> bool {
+        !self.errors.is_empty()
+    }
+
     /// The end of setup's output.
     pub(super) fn text(&self) -> String {
         let mut lines = match self.status.enabled {
@@ -190,7 +194,7 @@ impl WebOutcome {
             lines.push(format!("note: in packet mode, a browser on this server may not reach the virtual IP; open {url} instead, if the allowed networks include this server"));
         }
         lines.extend(self.errors.iter().map(|why| {
-format!("warning: the web UI's setup is incomplete: {why}; `ha-cli ui status` prints the remaining commands")
+format!("error: the node is running, but the web UI's setup is incomplete: {why}; `ha-cli ui status` prints the remaining commands")
         }));
         lines.extend(self.password.iter().map(|password| format!("\nsign in as    {FIRST_USER}\npassword      {password}\nThe password is not shown again.")));
         printable_lines(&lines.join("\n")).into_owned()
@@ -226,11 +230,13 @@ mod tests {
         let mut outcome = WebOutcome::default();
         assert!(outcome.text().ends_with("ha-cli ui enable --allow NETWORK"));
         assert!(outcome.json()["error"].is_null());
+        assert!(!outcome.has_failed());
         outcome.password = Some("first-password".to_owned());
         outcome.note::<()>(Err("no leader".to_owned()));
         let text = outcome.text();
         assert!(text.contains("no leader") && text.contains("first-password"));
         assert_eq!(outcome.hint(), None);
+        assert!(outcome.has_failed());
         assert!(networks("").is_err(), "Enter allows no network");
         outcome.status.enabled = true;
         outcome.local_url = Some("https://10.0.0.1:8404".to_owned());

@@ -3,9 +3,15 @@
 use std::collections::BTreeMap;
 
 use ha_core::base::units::count;
+use ha_core::model::OnQuorumLoss;
 use ha_import::{Finding, FindingLevel, ImportResult};
 
+use super::rerun;
+use super::site::Site;
 use crate::output::note;
+
+const STOPS: &str = "quorum policy: \"stop\", so unlike HAProxy the cluster stops serving when it loses the majority of its voters. Setup asks whether the last server should keep printing instead, if the configuration allows that; with --yes, add `--on-quorum-loss serve`";
+const SERVES: &str = "quorum policy: \"serve\", so the last running server keeps serving";
 
 /// The most findings shown with one message.
 const REPEATS_SHOWN: usize = 3;
@@ -55,6 +61,34 @@ pub(super) fn print(imported: &ImportResult, no_nodes: bool) {
     for warning in &imported.warnings {
         note(&format!("warning: {warning}"));
     }
+}
+
+/// Ends the report with what HAProxy's file does not decide, and with the commands to run next.
+pub(super) fn print_next_steps(site: &Site) {
+    note(match site.on_quorum_loss {
+        OnQuorumLoss::Stop => STOPS,
+        OnQuorumLoss::Serve => SERVES,
+    });
+    let mut next = "to create the cluster, run on its first server:";
+    if let Some(profile) = site.profile {
+        note(&format!(
+            "the frontends have the ports of {}",
+            profile.title()
+        ));
+        let title = if site.has_adopted {
+            "the file has these settings of its profile:"
+        } else {
+            "its profile recommends settings that the file lacks:"
+        };
+        print_list(title, &site.changes, |change| note(&format!("  {change}")));
+        if !site.has_adopted && !site.changes.is_empty() {
+            note("to get them, import again:");
+            note(&format!("  {}", rerun::with("--profile", &[profile.name])));
+            next = "or, to create the cluster without them, run on its first server:";
+        }
+    }
+    note(next);
+    note(&format!("  {}", site.setup));
 }
 
 fn print_list<T>(title: &str, items: &[T], print_item: impl Fn(&T)) {

@@ -1,18 +1,24 @@
-//! Writes the current command again, with more sections to skip, for pasting into a shell.
+//! Writes commands for pasting into a shell, such as the current one with more options.
 
 use ha_config_profiles::Shell;
 
-pub(super) fn with_skipped(names: &[String]) -> String {
+const SHELL: Shell = if ha_os::WINDOWS {
+    Shell::PowerShell
+} else {
+    Shell::Posix
+};
+
+/// The current command, with `option` once for each value.
+pub(super) fn with(option: &str, values: &[impl ToString]) -> String {
     let given = std::env::args_os().map(|word| word.to_string_lossy().into_owned());
-    let added = names
+    let added = values
         .iter()
-        .flat_map(|name| ["--skip".to_owned(), name.clone()]);
-    let shell = if ha_os::WINDOWS {
-        Shell::PowerShell
-    } else {
-        Shell::Posix
-    };
-    command_line(shell, given.filter(|word| word != "--").chain(added))
+        .flat_map(|value| [option.to_owned(), value.to_string()]);
+    command_line(SHELL, given.filter(|word| word != "--").chain(added))
+}
+
+pub(super) fn command(words: &[&str]) -> String {
+    command_line(SHELL, words.iter().copied().map(str::to_owned))
 }
 
 fn command_line(shell: Shell, words: impl Iterator<Item = String>) -> String {

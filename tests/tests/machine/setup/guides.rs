@@ -29,7 +29,7 @@ fn application(guide: &str, node: usize) -> (&'static [u16], &'static str, Strin
         ("Dispatcher Suite", _) => (&[], "", ANSWERS),
         ("Blueprint", _) => (&[443, 445], "silent", ""),
         ("ImageNow", _) => (&[6000], "answer SUCCESS", ""),
-        ("PaperCut", 1) => (&[9191], HTTP_OK, "--set health_key=k"),
+        ("PaperCut", 1) => (&[9191], HTTP_OK, "--set health_key=key-1"),
         ("PaperCut", _) => (&[9191], HTTP_PASSIVE, ""),
         ("Windows print servers", _) => (&[445, 50000], "silent", ""),
         ("Other applications", _) => (&[515], "silent", ""),

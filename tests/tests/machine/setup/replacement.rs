@@ -87,7 +87,10 @@ fn uninstalling_restores_the_applications_files() {
     node.must("chown -R root:root /opt/paragon/SPOC/ims; chmod g-w /opt/paragon/SPOC/conf/modules");
     let before = node.must(APPLICATION);
     // With another GUID, a hook edits spoc.conf.
-    node.must(&format!("{} {ANSWERS} --set guid=new --yes", from_guide(1)));
+    node.must(&format!(
+        "{} {ANSWERS} --set guid=new-guid --yes",
+        from_guide(1)
+    ));
     wait::until("the hook", BOUND, || {
         node.shell(&format!("grep =new {SPOC_CONF}")).ok()
     });

@@ -166,7 +166,10 @@ fn a_first_node_gets_its_files_grants_and_cluster() {
 fn the_token_is_in_no_file_and_no_step() {
     let token = Token::generate(Digest([7; 32])).unwrap();
     let (secret, address) = (token.to_string(), "10.0.0.2:7400".to_owned());
-    let case = Case::new(Membership::Join { address, token });
+    let case = Case::new(Membership::Join {
+        address,
+        token: Some(token),
+    });
     assert_eq!(case.verbs(), "check write let let join start wait");
     let everything = format!("{:?}", case.plan().unwrap());
     assert!(!everything.contains("ha1-") && !everything.contains(&secret[50..]));
@@ -191,7 +194,7 @@ fn a_node_that_rejoins_is_stopped_and_keeps_its_files() {
     *case.machine.files.get_mut(Path::new(DROP_IN)).unwrap() += "# Edited.\n";
     case.request.membership = Membership::Join {
         address: "10.0.0.2:7400".to_owned(),
-        token: Token::generate(Digest([7; 32])).unwrap(),
+        token: Some(Token::generate(Digest([7; 32])).unwrap()),
     };
     case.request.existing = Some(Existing::Rejoins);
     case.machine.has_node = false;
@@ -314,7 +317,10 @@ fn windows_opens_local_ports_only_on_the_virtual_ip() {
     assert_eq!(rules[0].0[3..].join(" "), format!("add {rule} {filter}"));
     assert_eq!(rules[0].1[3..].join(" "), format!("delete {rule}"));
     let (token, address) = (Token::generate(Digest([7; 32])).unwrap(), "a:1".to_owned());
-    case.request.membership = Membership::Join { address, token };
+    case.request.membership = Membership::Join {
+        address,
+        token: Some(token),
+    };
     assert!(case.verbs().ends_with("join start wait allow"));
 }
 
@@ -401,9 +407,24 @@ fn the_plan_names_each_service_that_a_hook_restarts() {
 }
 
 #[test]
+fn the_plan_names_the_profile_that_a_files_hooks_need() {
+    let mut case = Case::new(create("10.0.0.100/24"));
+    let notes = |case: &Case| case.plan().unwrap().notes.join("\n");
+    assert!(!notes(&case).contains("will lack"));
+    case.request.template = NodeTemplate::new(&[], &Platform::Linux);
+    case.request.settings.clear();
+    for expected in ["the [[file]] spoc", "--profile dispatcher-suite"] {
+        assert!(notes(&case).contains(expected), "{}", notes(&case));
+    }
+}
+
+#[test]
 fn the_plan_lists_the_effects_of_a_replacement() {
     let (token, address) = (Token::generate(Digest([7; 32])).unwrap(), "a:1".to_owned());
-    let mut case = Case::new(Membership::Join { address, token });
+    let mut case = Case::new(Membership::Join {
+        address,
+        token: Some(token),
+    });
     let servers = pairs(&[("a/1", "dispatcher"), ("b/1", ""), ("c/1", "management")]);
     case.request.preview = Some(Ok(JoinPreview {
         predecessor: Some(Predecessor {

@@ -101,10 +101,10 @@ pub(super) fn text_pattern(kind: &str, text: &str) -> Parsed<String> {
     found.or_else(|error| unsupported(error.to_string(), REMEDY))
 }
 
-/// Warns if a check appears to send a password, because every viewer can read it.
+/// Warns if a check appears to send a password, because the configuration is stored unencrypted.
 pub(super) fn warn_about_secrets(sent: &str, words: &mut Words<'_>) {
     let lower = sent.to_ascii_lowercase();
     if ["auth", "pass", "secret"].iter().any(|s| lower.contains(s)) {
-        words.note("anyone who can view the configuration can read the credentials that this check sends, so use an account with no other permissions");
+        words.note("every node stores the credentials that this check sends as plain text, so use an account with no other permissions");
     }
 }
