@@ -8,7 +8,10 @@
 //! Only the sessions that were open count, because the last usable server keeps getting new ones.
 //! Every wait ends at a limit on this node's clock, whatever the other machines answer.
 
+mod hook;
 mod peers;
+
+pub use hook::TakenOut;
 
 use crate::consensus::Consensus;
 use crate::consensus::emptying::{POLL, ends_at};
@@ -91,17 +94,7 @@ impl<R: Runtime> Consensus<R> {
         // The caller may go away, and the announcement must still expire.
         let _ends = EndOfWait(self);
         if had_quorum {
-            // The flag stays even without the record, because a leader with slow disks acts on it too.
-            let is_recorded = || {
-                self.facts()
-                    .restarts
-                    .get(&self.me())
-                    .is_some_and(|r| r.is_shutting_down)
-            };
-            let recorded_within = longest.min(PEER_WAIT + self.grant_length());
-            self.wait_until(at + recorded_within, is_recorded).await;
-            // The machine first stops admitting, and then counts.
-            self.env.clock.sleep(POLL).await;
+            self.await_record(longest).await;
         }
         wait.since = self.note_open_sessions().await;
         let result = self.await_jobs(driver, &mut wait).await;
@@ -118,6 +111,21 @@ impl<R: Runtime> Consensus<R> {
                 result
             }
         }
+    }
+
+    /// Waits until the machine gets no new clients, so that the count afterwards misses none.
+    async fn await_record(&self, longest: Duration) {
+        // The flag stays even without the record, because a leader with slow disks acts on it too.
+        let is_recorded = || {
+            self.facts()
+                .restarts
+                .get(&self.me())
+                .is_some_and(|r| r.is_shutting_down)
+        };
+        let recorded_within = longest.min(PEER_WAIT + self.grant_length());
+        self.wait_until(self.env.clock.now() + recorded_within, is_recorded)
+            .await;
+        self.env.clock.sleep(POLL).await;
     }
 
     /// The applications may stop before the agent does.
@@ -181,7 +189,7 @@ impl<R: Runtime> Consensus<R> {
         let (me, since) = (self.me(), wait.since);
         let mut peers = PeerJobs::new(self, driver).await;
         loop {
-            if !self.is_shutting_down() {
+            if !self.is_shutdown_announced() {
                 return Preparation::Cancelled;
             }
             let forwarded = peers.ask(self, since).await;

@@ -4,6 +4,7 @@
 use ha_api::context::Context;
 use ha_config::{AgentConfig, FileConfig};
 use ha_core::base::sync::lock;
+use ha_core::base::time::format_duration;
 use ha_core::control::hooks::{self, HookReport, INSPECT_INTERVAL, NodeDetails};
 use ha_core::control::mesh::{DigestReport, MeshReport};
 use ha_core::model::Hook;
@@ -63,6 +64,12 @@ pub struct ManagedFiles {
 /// The number and error of each hook's last turn since the agent started.
 type HookResults = BTreeMap<String, (u64, String)>;
 
+enum TurnError {
+    /// The machine's jobs did not end in time.
+    Busy,
+    Failed(String),
+}
+
 type ManagedEntries = BTreeMap<String, BTreeSet<String>>;
 
 impl ManagedFiles {
@@ -81,6 +88,8 @@ impl ManagedFiles {
         let this = Arc::new(self);
         let me = this.cx.member.id;
         let mut done = HookResults::new();
+        // The hooks whose last turn here has stopped for running jobs.
+        let mut busy = BTreeSet::new();
         // A file needs its repair even if no hook refers to it any more.
         let starting = this.clone();
         let repairing = tokio::task::spawn_blocking(move || {
@@ -101,6 +110,7 @@ impl ManagedFiles {
                 .filter(|hook| hooks::is_written_on(&facts, hook, me))
                 .cloned()
                 .collect();
+            busy.retain(|name: &String| mine.iter().any(|hook| hook.name == *name));
             if mine.is_empty() {
                 this.details.set_hooks(BTreeMap::new());
                 continue;
@@ -112,7 +122,19 @@ impl ManagedFiles {
                     && !this.cx.is_survivor()
                     && done.get(&hook.name).is_none_or(|(last, _)| *last < turn)
                 {
-                    let failed = this.take_turn(&facts, hook).await.err().unwrap_or_default();
+                    // The user who resumes such a rollout has been told that it may cut jobs.
+                    let may_cut = busy.remove(&hook.name);
+                    let failed = match this.take_turn(&facts, hook, may_cut).await {
+                        Ok(()) => String::new(),
+                        Err(TurnError::Failed(why)) => why,
+                        Err(TurnError::Busy) => {
+                            busy.insert(hook.name.clone());
+                            format!(
+                                "the file was written, but jobs were still running after {}, so nothing was restarted: resume at a quiet time, because the next attempt cuts the jobs that outlast its wait",
+                                format_duration(hook.wait)
+                            )
+                        }
+                    };
                     done.insert(hook.name.clone(), (turn, failed));
                 }
             }
@@ -199,34 +221,63 @@ impl ManagedFiles {
         Ok(())
     }
 
-    /// Writes the file, runs the action, and waits until the local servers have been checked again.
-    async fn take_turn(self: &Arc<Self>, facts: &Arc<Facts>, hook: &Hook) -> Result<(), String> {
+    /// Writes the file, empties the machine, runs the action, and waits until the local servers
+    /// have been checked again.
+    async fn take_turn(
+        self: &Arc<Self>,
+        facts: &Arc<Facts>,
+        hook: &Hook,
+        may_cut: bool,
+    ) -> Result<(), TurnError> {
         let (this, state, edits) = (self.clone(), facts.clone(), hook.clone());
         let writing = tokio::task::spawn_blocking(move || this.write(&state, &edits));
-        writing.await.map_err(|error| error.to_string())??;
-        if let Some(action) = &hook.then {
-            let run = self.cx.env.prober.probe(Probe {
-                kind: CheckKind::Command {
-                    action: action.clone(),
-                },
-                address: self.cx.member.address,
-                port: 0,
-                within: hook.wait,
-                connect_within: None,
-                header: None,
-            });
-            let ended = run.await;
-            if !ended.passed() {
-                return Err(format!(
-                    "the file was written, but {action} failed: {} ({})",
-                    ended.text,
-                    ended.brief()
-                ));
-            }
+        let written = writing.await.unwrap_or_else(|error| Err(error.to_string()));
+        written.map_err(TurnError::Failed)?;
+        let cx = &self.cx;
+        let settles = hooks::settle_time(facts, cx.member.id).min(hook.wait);
+        let Some(action) = &hook.then else {
+            cx.env.clock.sleep(settles).await;
+            return Ok(());
+        };
+        // The servers stay out until their checks can have noticed the restart.
+        let taken_out = cx.consensus.take_out_for_hook();
+        if !taken_out.await_jobs(&cx.driver, hook.wait).await && !may_cut {
+            return Err(TurnError::Busy);
         }
-        let settles = hooks::settle_time(facts, self.cx.member.id);
-        self.cx.env.clock.sleep(settles.min(hook.wait)).await;
+        // Without the turn's lock, another node may be out by now.
+        let is_same_turn =
+            cx.consensus.facts().hooks.get(&hook.name) == facts.hooks.get(&hook.name);
+        if !is_same_turn || cx.is_survivor() {
+            return Err(TurnError::Failed(format!(
+                "the file was written, but {action} did not run, because the cluster lost its quorum or ended the update"
+            )));
+        }
+        taken_out.move_clients(&cx.driver).await;
+        self.run_action(hook, action).await?;
+        cx.env.clock.sleep(settles).await;
         Ok(())
+    }
+
+    async fn run_action(&self, hook: &Hook, action: &str) -> Result<(), TurnError> {
+        let run = self.cx.env.prober.probe(Probe {
+            kind: CheckKind::Command {
+                action: action.to_owned(),
+            },
+            address: self.cx.member.address,
+            port: 0,
+            within: hook.wait,
+            connect_within: None,
+            header: None,
+        });
+        let ended = run.await;
+        if ended.passed() {
+            return Ok(());
+        }
+        Err(TurnError::Failed(format!(
+            "the file was written, but {action} failed: {} ({})",
+            ended.text,
+            ended.brief()
+        )))
     }
 
     fn write(&self, facts: &Facts, hook: &Hook) -> Result<(), String> {

@@ -149,4 +149,10 @@ fn spooler_controllers_know_a_new_management_server_one_after_the_other() {
     restarts.sort_unstable();
     let one_by_one = restarts.windows(2).all(|two| two[0].1 <= two[1].0);
     assert!(one_by_one, "{restarts:?}");
+    let events = cluster.cli(&["events", "--grep", "shutting down"]);
+    let events = events.expect("the events");
+    for node in 1..=3 {
+        let emptied = format!("node-{node} is shutting down");
+        assert!(events.contains(&emptied), "{events}");
+    }
 }

@@ -116,6 +116,25 @@ async fn the_last_usable_server_keeps_its_clients_and_its_loss_is_reported() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_hook_takes_its_machine_out_only_while_it_runs() {
+    let cluster = start().await;
+    let consensus = cluster.consensus(2);
+    let taken_out = consensus.take_out_for_hook();
+    sleep(3 * SECOND).await;
+    assert_eq!(usabilities(&cluster).await, ["serving", "restarting"]);
+    drop(taken_out);
+    sleep(3 * SECOND).await;
+    assert_eq!(usabilities(&cluster).await, ["serving", "serving"]);
+
+    let taken_out = consensus.take_out_for_hook();
+    announce(&cluster, 2).await;
+    drop(taken_out);
+    sleep(3 * SECOND).await;
+    let after_hook = usabilities(&cluster).await;
+    assert_eq!(after_hook, ["serving", "restarting"], "a real shutdown");
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_announcement_expires_after_ten_minutes() {
     let cluster = start().await;
     announce(&cluster, 2).await;

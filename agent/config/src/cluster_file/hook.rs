@@ -21,7 +21,8 @@ pub struct RawHook {
     pub file: Spanned<String>,
     /// Action to run after a change, such as a restart.
     pub then: Option<Spanned<String>>,
-    /// Time allowed per node until its servers are up again. Default: `"5m"`.
+    /// Time allowed per node for its jobs to finish before `then`, and again until its servers
+    /// are up. Default: `"5m"`.
     pub wait: Option<Spanned<ConfigDuration>>,
 }
 

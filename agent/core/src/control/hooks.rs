@@ -7,7 +7,12 @@
 //! ```
 //!
 //! Nodes take turns in name order under the maintenance lock, so no other node can be taken out
-//! meanwhile. A failure stops the rollout until a user resumes it.
+//! meanwhile. A failure stops the rollout until a user resumes it. Before its action, a node empties
+//! its machine as for a shutdown, and [`ActionWait`] decides when that is done.
+
+mod wait;
+
+pub use wait::{ActionWait, WaitStep};
 
 use crate::base::id::NodeId;
 use crate::base::text::truncate_chars;
@@ -182,17 +187,18 @@ fn next_step<'a>(
     let last = facts.hooks.get(&hook.name);
     if let Some(open) = last.filter(|t| t.ended.is_none()) {
         let done = of_hook(open.node).filter(|s| s.turn == open.turn);
-        let waited = now.saturating_since(open.since) >= hook.wait;
+        let limit = turn_limit(hook);
+        let waited = now.saturating_since(open.since) >= limit;
         let failed = match done {
             Some(done) if !done.failed.is_empty() => done.failed.clone(),
             Some(_) => match down_server(facts, open.node) {
                 None => String::new(),
                 Some(server) if waited => {
-                    format!("{server} did not come back up within {:?}", hook.wait)
+                    format!("{server} did not come back up within {limit:?}")
                 }
                 Some(_) => return None,
             },
-            None if waited => format!("the node did not report completion within {:?}", hook.wait),
+            None if waited => format!("the node did not report completion within {limit:?}"),
             None => return None,
         };
         let turn = open.turn;
@@ -221,6 +227,21 @@ fn next_step<'a>(
     let (next, _) = written.find(|(m, _)| differs(m.id))?;
     let node = next.id;
     Some(HookCommand::Begin { turn, node })
+}
+
+/// The jobs get `wait` before an action, and the restart gets it again. The turn's lock lasts as long.
+fn turn_limit(hook: &Hook) -> Duration {
+    if hook.then.is_some() {
+        hook.wait * 2
+    } else {
+        hook.wait
+    }
+}
+
+/// Whether any hook's turn is running on `node`.
+pub fn has_turn(facts: &Facts, node: NodeId) -> bool {
+    let mut turns = facts.hooks.values();
+    turns.any(|turn| turn.node == node && turn.ended.is_none())
 }
 
 /// The name of a server on `node` that is down.

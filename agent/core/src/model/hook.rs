@@ -15,7 +15,7 @@ pub struct Hook {
     pub file: String,
     /// The action that activates the change, if one is needed.
     pub then: Option<String>,
-    /// The total time allowed for one node, until its servers are up again.
+    /// The time allowed for a node's jobs before the action, and again until its servers are up.
     pub wait: Duration,
 }
 

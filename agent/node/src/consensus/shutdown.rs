@@ -6,6 +6,7 @@ use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
 use ha_core::control::emptying::WaitLimit;
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// A machine takes clients again if no shutdown follows its wait within this time.
@@ -16,6 +17,8 @@ const EXPIRES_AFTER: Duration = Duration::from_secs(600);
 pub(crate) struct Shutdown {
     pub announced: Mutex<Option<Announcement>>,
     pub stop: Mutex<Option<Wait>>,
+    /// A hook has taken the machine out. Neither that nor a real shutdown can end the other.
+    pub is_hook_running: AtomicBool,
 }
 
 #[derive(Clone, Copy)]
@@ -36,6 +39,10 @@ pub(crate) struct Wait {
 impl<R: Runtime> Consensus<R> {
     /// The flag for this node's report.
     pub(crate) fn is_shutting_down(&self) -> bool {
+        self.is_shutdown_announced() || self.shutdown.is_hook_running.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn is_shutdown_announced(&self) -> bool {
         let now = self.env.clock.now();
         let announced = lock(&self.shutdown.announced).filter(|a| !a.is_withdrawn);
         announced.is_some_and(|a| a.ended_at.is_none_or(|at| now < at + EXPIRES_AFTER))

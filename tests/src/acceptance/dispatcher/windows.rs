@@ -89,6 +89,12 @@ pub(super) fn hooks_are_done(cluster: &Cluster) -> Result<(), String> {
         let nodes = hook["nodes"].as_array().expect("a list of nodes");
         hook["under_way"] == false && nodes.len() == NODES.len() && nodes.iter().all(is_current)
     };
+    // Until a machine is back from a hook's restart, the alerts about it are omitted.
+    let status = cluster.cli_json(&["status"])?;
+    let mut nodes = status["nodes"].as_array().into_iter().flatten();
+    if let Some(node) = nodes.find(|node| node["restarting"] == true) {
+        return Err(format!("{} is restarting", node["name"]));
+    }
     let all = hooks.as_array().expect("a list of hooks");
     match all.iter().all(is_done) {
         true => Ok(()),

@@ -287,6 +287,49 @@ fn timeout_stops_the_rollout() {
 }
 
 #[test]
+fn an_action_waits_for_every_job_but_not_for_ever() {
+    use WaitStep::{Busy, Empty, Recount, Wait};
+    let idle = [(0, 0, Empty)];
+    let one_job = [(0, 1, Wait), (40, 0, Recount), (40, 0, Empty)];
+    let last_server = [
+        (0, 1, Wait),
+        (40, 0, Recount),
+        (40, 2, Wait),
+        (90, 0, Recount),
+        (90, 0, Empty),
+    ];
+    let never_idle = [(299, 1, Wait), (300, 0, Recount), (300, 1, Busy)];
+    for counts in [&idle[..], &one_job, &last_server, &never_idle] {
+        let mut wait = ActionWait::until(Instant::ZERO + WAIT);
+        for (second, jobs, step) in counts {
+            let now = Instant::ZERO + Duration::from_secs(*second);
+            assert_eq!(wait.review(now, *jobs), *step, "{counts:?}");
+        }
+    }
+}
+
+#[test]
+fn a_turn_with_an_action_has_time_for_the_jobs_and_stores_no_drain() {
+    let mut round = round();
+    let mut config = (*round.state.facts.config).clone();
+    config.hooks[0].then = Some("restart".into());
+    round.apply(configure(config));
+    round.begins();
+    assert!(has_turn(&round.state.facts, node(1)));
+    assert!(!has_turn(&round.state.facts, node(2)));
+
+    round.reported.remove(&node(1));
+    round.now += 2 * WAIT.as_millis() as u64 - 10;
+    assert_eq!(round.step(), None);
+    round.now += 10;
+    round.step();
+    assert!(round.turn().failed.contains("within 600s"));
+    let facts = &round.state.facts;
+    assert!(!has_turn(facts, node(1)) && !round.is_locked());
+    assert!(facts.node_admin.is_empty() && facts.server_admin.is_empty());
+}
+
+#[test]
 fn removed_node_does_not_block_the_rollout() {
     let mut round = round();
     round.begins();

@@ -8,6 +8,7 @@ use crate::control::carry_over::{self, ResetCause};
 use crate::control::controller::context::Context;
 use crate::control::controller::{HandoverReason, ObstacleKind, Urgency};
 use crate::control::drill;
+use crate::control::hooks;
 use crate::control::survivor::SegmentFault;
 use crate::model::{AdminState, Failback, Role};
 use std::time::Duration;
@@ -157,7 +158,9 @@ fn early_handover(cx: &Context<'_>, now: Instant) -> Option<(NodeId, HandoverRea
         .get(&me)
         .is_some_and(|r| r.is_shutting_down);
     let is_new = |since| (since..since + PATCH_DELAY).contains(&cx.wall);
-    let reason = if cx.own.is_shutting_down && is_recorded {
+    // A hook restarts only an application, and the proxy keeps running.
+    let is_hook = hooks::has_turn(&cx.facts, me);
+    let reason = if cx.own.is_shutting_down && is_recorded && !is_hook {
         HandoverReason::Restart
     } else if cx.facts.is_being_emptied(me) && !is_new(cx.facts.node_admin[&me].since) {
         HandoverReason::Patch
