@@ -12,7 +12,7 @@ use ha_core::base::units::millis;
 use ha_core::control::backups::{is_scheduled_backup, name};
 use ha_core::model::BackupSchedule;
 use ha_core::state::Facts;
-use ha_core::state::command::Command;
+use ha_core::state::backups::created;
 use ha_core::state::stick::StickIndex;
 use ha_format::backup::Backup;
 use ha_proto::control as pb;
@@ -23,8 +23,6 @@ use std::time::{Duration, UNIX_EPOCH};
 use std::{fs, io};
 use zeroize::Zeroizing;
 
-/// The released text of a backup's event, by which the status finds that event.
-pub(crate) const BACKUP_CREATED: &str = "backup created; it contains the cluster's CA private key";
 /// How often to check whether a backup is due.
 const EVERY: Duration = Duration::from_secs(2);
 /// Delay after a failed backup.
@@ -46,12 +44,8 @@ impl Backups {
         to: Destination,
     ) -> Result<pb::BackupReply, RequestError> {
         // Audit first: a backup allows signing any certificate.
-        let note = Command::Note {
-            kind: "trust".to_owned(),
-            text: BACKUP_CREATED.to_owned(),
-        };
         let now = self.cx.env.clock.wall();
-        self.cx.submit(to, now, &r.by, None, note).await?;
+        self.cx.submit(to, now, &r.by, None, created()).await?;
         let (content, cluster) = self.content().await?;
         Ok(pb::BackupReply { content, cluster })
     }
@@ -141,6 +135,11 @@ pub(crate) async fn write_scheduled_backups(
         }
         let warning = schedule.warning(newest, failed.as_deref(), now);
         news.set(warning.unwrap_or_default());
+        // Only the first scheduled backup gets an event, which completes that step of the setup.
+        if newest.is_some() && cx.is_leader() && !cx.consensus.facts().has_backup() {
+            // The next round repeats a proposal that has failed.
+            cx.propose("", created()).await.ok();
+        }
         if let Some(error) = failed {
             tracing::warn!(directory = %config.directory.display(), error, "backup failed; will retry");
             clock.rest(AGAIN).await;

@@ -65,6 +65,7 @@ pub(crate) struct StatusService {
     condition_watch: Arc<ConditionWatch>,
     web_access: Arc<WebAccess>,
     census: spreads::CensusCache,
+    first_steps: first_steps::FirstStepsCache,
 }
 
 impl StatusService {
@@ -84,6 +85,7 @@ impl StatusService {
             condition_watch,
             web_access,
             census: spreads::CensusCache::new(),
+            first_steps: first_steps::FirstStepsCache::default(),
         }
     }
 
@@ -200,7 +202,7 @@ impl StatusService {
             config_applied_ms: facts.history.back().map_or(0, |version| version.at.0),
             spreads: census.spreads,
             timing_change: crate::config::timing::remaining(facts, &snapshot),
-            first_steps: first_steps::of(&facts.events, wall),
+            first_steps: Some(self.first_steps.of(facts)),
             hooks: hook_statuses(facts, &snapshot),
             meshes: mesh_statuses(facts, &snapshot),
             sames: consistency_statuses(facts, &snapshot),

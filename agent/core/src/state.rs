@@ -12,12 +12,13 @@
 
 mod active_server;
 mod admin;
+pub mod backups;
 pub mod command;
 mod configure;
 pub mod cut_jobs;
 pub mod direct;
 pub mod drill_reports;
-mod erasures;
+pub mod erasures;
 pub mod events;
 pub mod failover_report;
 pub mod faults;
@@ -55,7 +56,7 @@ pub use planned::{
     MaintenancePlan, PLAN_DURATION_MAX, PLAN_PAST_MAX, PLANNED_MAX, PlanStep, PlannedMaintenance,
 };
 pub use records::{
-    AdminRecord, ConfigVersion, DnsRecord, HealthRecord, MaintenanceLock, OverrideRecord,
+    AdminRecord, ConfigVersion, DnsRecord, EditBase, HealthRecord, MaintenanceLock, OverrideRecord,
     OwnerRecord, PinRecord, ServerOverrides, Weight, WeightRecord,
 };
 pub use recovery::{FormerMember, NewGeneration, Recovery};
@@ -198,6 +199,12 @@ pub struct Facts {
     pub cut_jobs: Arc<CutJobs>,
     #[serde(skip)]
     pub faults: Arc<Faults>,
+    /// `None` if nothing was edited since a file was last applied.
+    #[serde(skip)]
+    pub edit_base: Option<EditBase>,
+    /// Outlasts the event of a backup. Readers ask [`Facts::has_backup`].
+    #[serde(skip)]
+    pub has_older_backup: bool,
     #[serde(skip)]
     pub server_index: ServerIndex,
 }
@@ -270,6 +277,12 @@ impl ClusterState {
                 expect,
                 change,
             } => next.retime((config, text), *expect, **change, at, by),
+            Command::Edit {
+                config,
+                text,
+                expect,
+                change,
+            } => next.edit((config, text), *expect, change.as_deref(), at, by),
             Command::EndTimingPhase { step, done } => Ok(next.end_timing_phase(*step, done)),
             Command::Rollback { version, expect } => next.rollback(*version, *expect, at, by),
             Command::SetAdmin {
@@ -475,6 +488,7 @@ impl Facts {
 
     fn event(&mut self, at: Timestamp, what: EventKind, by: &str) {
         self.keep_expiring_change();
+        self.remember_backup(&what);
         let seen = (!self.config.triggers.is_empty()).then(|| what.clone());
         Arc::make_mut(&mut self.events).add(at, what, by);
         if let Some(what) = seen {

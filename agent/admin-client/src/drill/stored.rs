@@ -19,11 +19,18 @@ pub struct StoredReport {
     pub report: Report,
 }
 
+impl Report {
+    /// Reads a stored report. `None` if this release cannot parse it.
+    pub fn parse(json: &[u8]) -> Option<Report> {
+        serde_json::from_slice(json).ok()
+    }
+}
+
 impl StoredReport {
     /// Leaves out a report that this release cannot parse, so that it does not hide the others.
     pub fn all(reply: &DrillReportsReply) -> Vec<StoredReport> {
         let parsed = reply.reports.iter().filter_map(|stored| {
-            let report: Report = serde_json::from_slice(&stored.json).ok()?;
+            let report = Report::parse(&stored.json)?;
             Some(StoredReport {
                 number: stored.number,
                 at_ms: stored.at_ms,

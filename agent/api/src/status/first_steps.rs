@@ -1,51 +1,63 @@
-//! Finds in the events which steps of the setup a new cluster has completed.
+//! Finds the steps of the setup that a cluster has completed.
 
-use crate::backup::BACKUP_CREATED;
-use ha_core::base::time::Timestamp;
-use ha_core::state::events::typed::TypedEvent;
-use ha_core::state::events::{EventKind, EventLog};
+use ha_admin_client::drill::{Outcome, Report};
+use ha_core::base::sync::lock;
+use ha_core::state::Facts;
+use ha_core::state::drill_reports::DrillReport;
 use ha_proto::control::FirstSteps;
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex};
 
-const NEW_FOR_MS: u64 = 30 * 86_400_000;
+/// Parses the drill reports only when they change, because pages poll the status every second.
+#[derive(Default)]
+pub(super) struct FirstStepsCache(Mutex<ParsedDrills>);
 
-/// A cluster is no longer new once it has dropped an event, because that may have been a step.
-pub(super) fn of(events: &EventLog, now: Timestamp) -> Option<FirstSteps> {
-    let first = events.kept().next()?;
-    if first.seq != 1 || now.0.saturating_sub(first.at.0) > NEW_FOR_MS {
-        return None;
-    }
-    let mut steps = FirstSteps::default();
-    for event in events.kept() {
-        match &event.what {
-            EventKind::Note { text, .. } if text == BACKUP_CREATED => steps.has_backup = true,
-            EventKind::Typed(TypedEvent::Drill { .. }) => steps.has_drill = true,
-            _ => {}
+#[derive(Default)]
+struct ParsedDrills {
+    reports: Arc<VecDeque<DrillReport>>,
+    has_passed: bool,
+}
+
+impl FirstStepsCache {
+    pub(super) fn of(&self, facts: &Facts) -> FirstSteps {
+        let mut parsed = lock(&self.0);
+        if !Arc::ptr_eq(&parsed.reports, &facts.drill_reports) {
+            parsed.reports = facts.drill_reports.clone();
+            parsed.has_passed = facts.drill_reports.iter().any(has_passed);
+        }
+        FirstSteps {
+            has_backup: facts.has_backup(),
+            has_drill: parsed.has_passed,
         }
     }
-    Some(steps)
+}
+
+fn has_passed(stored: &DrillReport) -> bool {
+    Report::parse(&stored.json).is_some_and(|report| report.outcome() == Outcome::Passed)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ha_core::state::events::EVENTS_MAX;
+    use ha_core::base::time::Timestamp;
 
     #[test]
-    fn a_completed_step_is_never_asked_for_again() {
-        let (mut log, now) = (EventLog::default(), Timestamp(0));
-        let steps = |log: &EventLog| of(log, now).map(|s| (s.has_backup, s.has_drill));
-        let (kind, text) = ("trust".to_owned(), BACKUP_CREATED.to_owned());
-        log.add(now, EventKind::Note { kind, text }, "");
-        assert_eq!(steps(&log), Some((true, false)));
-        let drill = || {
-            EventKind::Typed(TypedEvent::Drill {
-                step: String::new(),
-            })
-        };
-        log.add(now, drill(), "");
-        assert_eq!(steps(&log), Some((true, true)));
-        assert_eq!(of(&log, Timestamp(NEW_FOR_MS + 1)), None);
-        (0..EVENTS_MAX).for_each(|_| log.add(now, drill(), ""));
-        assert_eq!(steps(&log), None);
+    fn only_a_passed_drill_completes_its_step() {
+        let cache = FirstStepsCache::default();
+        let mut facts = Facts::default();
+        assert!(!cache.of(&facts).has_drill);
+        for (restored, is_done) in [(false, false), (true, true), (false, true)] {
+            let json = format!(
+                r#"{{"initial_owner":"a","restored":{restored},"interrupted":false,"excluded":[],"steps":[]}}"#
+            );
+            Arc::make_mut(&mut facts.drill_reports).push_front(DrillReport {
+                number: 1,
+                at: Timestamp(0),
+                by: String::new(),
+                drill: String::new(),
+                json: json.into_bytes(),
+            });
+            assert_eq!(cache.of(&facts).has_drill, is_done);
+        }
     }
 }

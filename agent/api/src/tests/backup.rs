@@ -30,4 +30,10 @@ async fn an_applied_schedule_needs_no_restart_and_keeps_its_secret() {
     let files = std::fs::read_dir(cluster.data_dir(1).join("backups")).unwrap();
     let oldest = files.map(|file| file.unwrap().path()).min().unwrap();
     ha_trust::passphrase::decrypt(PASSPHRASE, &std::fs::read(oldest).unwrap()).unwrap();
+
+    sleep(Duration::from_secs(10)).await;
+    assert!(cluster.status(1).await.first_steps.unwrap().has_backup);
+    let events = cluster.consensus(1).facts().events.clone();
+    let texts = events.kept().map(|event| event.what.to_string());
+    assert_eq!(texts.filter(|t| t.contains("backup created")).count(), 1);
 }

@@ -1,4 +1,4 @@
-//! The steps that remain to set up a new cluster. The browser remembers a dismissal.
+//! The steps that remain to set up a cluster. The browser remembers a dismissal.
 
 use super::scene::Scene;
 use crate::snapshot::Snapshot;
@@ -24,17 +24,20 @@ const STEPS: [(&str, &str, &str); 4] = [
     ),
     (
         "/tools#drill",
-        "Run a failover drill",
+        "Pass a failover drill",
         "A drill measures the downtime.",
     ),
 ];
 
-/// Which of the steps are done. `None` if the cluster is not new, or its state is unknown.
+/// Which of the steps are done. `None` if the setup is finished, or its state is unknown.
 fn progress(snapshot: &Snapshot) -> Option<[bool; 4]> {
     let first = snapshot.status.first_steps.as_ref()?;
-    Some([
+    let has_channel = !snapshot.channels.as_ref()?.is_empty();
+    // A site may have chosen fewer nodes, so that step alone does not keep the list.
+    let is_finished = has_channel && first.has_backup && first.has_drill;
+    (!is_finished).then_some([
         snapshot.status.nodes.len() >= 3,
-        !snapshot.channels.as_ref()?.is_empty(),
+        has_channel,
         first.has_backup,
         first.has_drill,
     ])
@@ -56,8 +59,7 @@ pub(super) fn single_node(scene: &Scene<'_>) -> Markup {
 }
 
 pub(super) fn checklist(scene: &Scene<'_>) -> Markup {
-    let shown = progress(scene.snapshot)
-        .filter(|done| scene.allows(Access::Admin) && done.contains(&false));
+    let shown = progress(scene.snapshot).filter(|_| scene.allows(Access::Admin));
     let element = html! {
         section.card #checklist hidden[shown.is_none()] { @if let Some(done) = shown {
             div.head {

@@ -86,9 +86,8 @@ async fn a_removal_states_its_consequences_and_spares_the_vip_owner() {
 }
 
 #[tokio::test]
-async fn only_the_admin_of_an_unfinished_new_cluster_gets_the_checklist() {
+async fn only_the_admin_of_an_unfinished_cluster_gets_the_checklist() {
     let agent = MockAgent::new();
-    crate::testing::add_servers(&agent, 2);
     for (has_drill, role, is_shown) in [
         (None, Access::Admin, false),
         (Some(false), Access::Admin, true),
