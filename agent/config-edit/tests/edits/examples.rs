@@ -2,6 +2,7 @@
 
 use super::*;
 use ha_config_edit::{ChannelKind, Input, Place};
+use ha_core::model::{ForwardFor, Mode};
 
 const SITE: &str = r#"# The site.
 [[frontend]]
@@ -154,7 +155,7 @@ fn every_profile_is_a_template() {
                 .iter()
                 .any(|f| f.name == setting.name && f.value.is_empty())
             {
-                values.push((setting.name, "7000"));
+                values.push((setting.name, "17000"));
             }
         }
         let new = config(&edit(SITE, &job, &values).expect(profile.name).text);
@@ -163,6 +164,11 @@ fn every_profile_is_a_template() {
         for backend in &new.backends[1..] {
             assert!(backend.check.is_some() && backend.servers.len() == 3);
             assert!(backend.persistence.is_some());
+        }
+        // The parser's default keeps a client's own header, so an HTTP template must write the key.
+        for frontend in &new.frontends {
+            let trusts_clients = matches!(&frontend.mode, Mode::Http(http) if http.forwardfor != ForwardFor::Replace);
+            assert!(!trusts_clients, "{}", profile.name);
         }
     }
 }
@@ -280,7 +286,7 @@ fn hostile_text_is_refused_beside_its_field() {
     let long = "9".repeat(5000);
     for (job, valid) in [
         (add_service("custom"), &[("name", "x"), ("ports", "1")][..]),
-        (add_service("papercut"), &[("health_key", "k")]),
+        (add_service("papercut"), &[("health_key", "key-1")]),
         (Job::ChangeService("lpd".into()), &[]),
         (change_server("b", "old"), &[]),
         (check("b"), &[]),
