@@ -38,6 +38,10 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .field_attribute(
             ".ha.control.v1.ConfigVersion.text",
             "#[serde(skip_serializing_if = \"String::is_empty\")]",
+        )
+        .field_attribute(
+            ".ha.control.v1.ConfigVersion.export_mark",
+            "#[serde(skip_serializing_if = \"String::is_empty\")]",
         );
     for field in NEVER_PRINTED {
         let path = format!(".ha.control.v1.{field}");

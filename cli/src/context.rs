@@ -168,7 +168,7 @@ impl Context {
             local_time::seconds(until.0)
         );
         Err(Failure::usage(message).remedy(format!(
-            "create a new file on a node with `ha-cli user add {name} --role {}`; if that date has not passed, correct this machine's clock",
+            "create a new file on a node with `ha-cli user add {name} --role {} --replace`; if that date has not passed, correct this machine's clock",
             access.word()
         )))
     }

@@ -52,7 +52,7 @@ impl Exit {
 pub const HELP: &str = "\
 Exit codes:
   0  success
-  1  unexpected error, or a failed check (demo, drill, audit verify, service status)
+  1  unexpected error, or a failed check (demo, drill, audit verify, service status, diff)
   2  usage error: invalid arguments, unreadable file, or no local agent and no --context
   3  incomplete: a drain cut sessions at its deadline, --wait expired, or a drill skipped a step
   4  refused by the cluster, for example draining the last usable server

@@ -10,6 +10,7 @@ use crate::conditions::{self, ConditionWatch};
 use crate::config::ConfigService;
 use crate::context::Context;
 use crate::counters::CounterService;
+use crate::counters::rejections::report_rejections;
 use crate::counters::sync::CounterSync;
 use crate::cross_checks::{self, CrossChecks};
 use crate::dns;
@@ -64,6 +65,7 @@ impl Api {
     /// Creates the services without starting a task or touching the disk.
     pub fn new(cx: Context, data_dir: &Path, journal: Arc<LocalJournal>) -> Arc<Api> {
         let cx = Arc::new(cx);
+        crate::trust::secrets::share_with_checks(&cx);
         let (searches, observations) =
             (Arc::<WorkQueue>::default(), Arc::<Observations>::default());
         let counters = Arc::new(CounterService::new(cx.clone(), observations.clone()));
@@ -173,6 +175,7 @@ impl Api {
         self.spawn("removed", meet::stop_if_removed(cx()));
         self.spawn("recheck", meet::recheck_membership(cx()));
         self.spawn("counters", counter_sync.clone().run());
+        self.spawn("rejections", report_rejections(self.counters.clone()));
         self.spawn(
             "failovers",
             failovers::record_failovers(self.failovers.clone()),

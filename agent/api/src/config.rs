@@ -1,7 +1,9 @@
 //! Applies, compares and rolls back configurations, and lists their history.
 
+mod check_secrets;
 pub(crate) mod notes;
 pub(crate) mod timing;
+mod undone;
 
 use crate::config::notes::{LiveState, apply_notes};
 use crate::context::Context;
@@ -11,9 +13,11 @@ use crate::node_checks::{Change, NodeChecks, line_of};
 use crate::trust::secrets;
 use crate::web_access::settings::port_problem;
 use crate::work_queue::{QueuePermit, WorkQueue};
+use check_secrets::Delivered;
 use ha_config::{
     NodeNames, PROBLEMS_MAX, Problem, address_warnings, check_new_addresses, cluster_warnings,
-    leaving_serve_problems, node_address_problems, parse_cluster, virtual_ip_problem,
+    extract_secrets, leaving_serve_problems, node_address_problems, parse_cluster, refuse_masked,
+    virtual_ip_problem,
 };
 use ha_core::base::id::NodeId;
 use ha_core::base::version::RecordVersion;
@@ -30,6 +34,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 use timing::{ActiveText, ClusterTiming};
+
+/// From this version on, the state tells edits from files.
+const EDITS_SINCE: RecordVersion = RecordVersion(7);
 
 fn wire_problem(p: Problem) -> pb::ConfigProblem {
     pb::ConfigProblem {
@@ -79,14 +86,21 @@ impl ConfigService {
             reachable: timing::reachable(&snapshot),
         };
         let place = self.queue.reserve(r.dry_run)?;
-        let (known, text) = (facts.clone(), r.text);
+        let (known, mut text) = (facts.clone(), r.text);
+        let live = self.cx.trust.live();
         let now = LiveState {
             counters: self.cx.data_plane.counters(),
             reports: snapshot.reports,
             direct: snapshot.direct.current,
         };
         let work = move || {
-            let read = validate(&file, &text, &known, &timing, &now);
+            let delivered = extract_secrets(&mut text, |value| live.keyring.seal.secret_id(value));
+            let mut read = validate(&file, &text, &known, &timing, &now, delivered);
+            if r.from_file
+                && let Ok(valid) = &mut read
+            {
+                valid.undone = undone::edits(&known, &text, &valid.config, valid.retiming);
+            }
             (read, file, text)
         };
         let ((read, file, text), place) = self.queue.run(place, work).await?;
@@ -94,11 +108,29 @@ impl ConfigService {
             Ok(valid) => valid,
             Err(problems) => return Ok(refused(&facts, problems)),
         };
-        let problems = self
-            .address_conflicts(place, &file, &text, &facts, &valid.config)
+        if !valid.undone.is_empty() && !r.dry_run && !r.force {
+            return Err(RequestError::needs_force(format!(
+                "{file} would undo what was edited since a file was last applied: {}; nothing was changed. Copy those edits from `ha-cli config show` into the file, or use --force to undo them",
+                valid.undone.join(", ")
+            )));
+        }
+        let own = own_addresses(&file, &text, &facts, &valid.config);
+        if !own.is_empty() {
+            return Ok(refused(&facts, own));
+        }
+        let taken = self
+            .taken_addresses(place, &file, &text, &facts, &valid.config)
             .await?;
-        if !problems.is_empty() {
-            return Ok(refused(&facts, problems));
+        // The last step of a migration is previewed while the old balancer still has the address.
+        let is_preview_of_file = r.dry_run && r.from_file;
+        if !taken.is_empty() && !is_preview_of_file {
+            return Ok(refused(&facts, taken));
+        }
+        for problem in taken {
+            valid.warnings.push(format!(
+                "`apply` needs the address to be free, but found {}",
+                problem.found
+            ));
         }
         let change = Change {
             file: &file,
@@ -117,8 +149,10 @@ impl ConfigService {
                 problems: Vec::new(),
                 notes: valid.notes,
                 warnings: valid.warnings,
+                undone: valid.undone,
             });
         }
+        check_secrets::store(&self.cx, &r.by, valid.delivered).await?;
         // The state machine creates a version unless it gets the stored configuration and text.
         let is_unchanged = valid.retiming.is_none() && valid.config == **facts.written();
         let stored = is_unchanged.then(|| self.cx.consensus.stored_config(facts.config_version));
@@ -127,11 +161,19 @@ impl ConfigService {
             None => {
                 let mut config = valid.config;
                 old_defaults::restore(&mut config, &text, facts.active_version);
-                (config, text)
+                (config, undone::without_export_mark(&text))
             }
         };
         let expect = (r.expect_version > 0).then_some(r.expect_version);
+        let is_edit = !r.from_file && facts.active_version >= EDITS_SINCE;
         let command = match valid.retiming {
+            // A change of the timing is valid only for the version that it was derived from.
+            change if is_edit => Command::Edit {
+                config,
+                text,
+                expect: expect.or(change.map(|_| facts.config_version)),
+                change: change.map(Box::new),
+            },
             Some(change) => Command::Retime {
                 config,
                 text,
@@ -154,13 +196,14 @@ impl ConfigService {
         Ok(pb::ApplyReply {
             notes: valid.notes,
             warnings: valid.warnings,
+            undone: valid.undone,
             ..reply
         })
     }
 
-    /// Rejects virtual IPs that are a node's own address or already in use. The check runs before
-    /// the proposal, because agents that do not probe would apply the entry differently.
-    async fn address_conflicts(
+    /// Finds new virtual IPs that are already in use. The check runs before the proposal, because
+    /// agents that do not probe would apply the entry differently.
+    async fn taken_addresses(
         &self,
         place: QueuePermit,
         file: &str,
@@ -168,11 +211,6 @@ impl ConfigService {
         facts: &Facts,
         config: &ClusterConfig,
     ) -> Result<Vec<Problem>, RequestError> {
-        let members = facts.members.values().flat_map(node_address::of);
-        let own = node_address::clashes(&config.virtual_ips, members);
-        if !own.is_empty() {
-            return Ok(node_address_problems(file, text, &own));
-        }
         let known: BTreeSet<IpAddr> = facts.config.virtual_ips.iter().map(|v| v.address).collect();
         let mut new = config.virtual_ips.clone();
         // A cloud answers every ARP request, so an answer for a routed address is no conflict.
@@ -218,14 +256,23 @@ impl ConfigService {
             let (known, wanted, reports) = (facts.clone(), h.clone(), snapshot.reports);
             let check = move || {
                 let file = ("cluster.toml", &*wanted.text);
-                member_problems(file, &known, &wanted.config, &reports)
+                let config = &wanted.config;
+                let mut problems = member_problems(file, &known, config, &reports);
+                problems.extend(own_addresses(file.0, file.1, &known, config));
+                problems.extend(check_secrets::problem(
+                    file,
+                    &known,
+                    config,
+                    &Delivered::new(),
+                ));
+                problems
             };
             let (problems, place) = self.queue.run(place, check).await?;
             if !problems.is_empty() {
                 return Ok(refused(&facts, problems));
             }
             let problems = self
-                .address_conflicts(place, "cluster.toml", &h.text, &facts, &h.config)
+                .taken_addresses(place, "cluster.toml", &h.text, &facts, &h.config)
                 .await?;
             if !problems.is_empty() {
                 return Ok(refused(&facts, problems));
@@ -284,15 +331,19 @@ impl ConfigService {
                 .unwrap_or_default()
                 .join("; "),
             text,
+            export_mark: String::new(),
         };
         let versions = if r.version > 0 {
             let found = facts.history.iter().find(|h| h.version == r.version);
             let found = found.ok_or_else(|| version_not_found(r.version, may_be_old.as_ref()))?;
-            let text = match found.version == facts.config_version {
-                true => self.active_text.of(found, self.timing(&facts)).await,
-                false => found.text.clone(),
-            };
-            vec![one(found, text)]
+            let mut shown = one(found, found.text.clone());
+            if found.version == facts.config_version {
+                shown.text = self.active_text.of(found, self.timing(&facts)).await;
+                if facts.edit_base.is_some() {
+                    shown.export_mark = undone::export_mark(found);
+                }
+            }
+            vec![shown]
         } else {
             let history = facts.history.iter().rev();
             history.map(|h| one(h, String::new())).collect()
@@ -302,6 +353,28 @@ impl ConfigService {
             versions,
         })
     }
+
+    /// Hides the credentials in the texts, for a caller who is not an admin.
+    pub(crate) async fn mask(
+        &self,
+        reply: &mut pb::ConfigHistoryReply,
+    ) -> Result<(), RequestError> {
+        for version in reply.versions.iter_mut().filter(|v| !v.text.is_empty()) {
+            let text = std::mem::take(&mut version.text);
+            let masking = tokio::task::spawn_blocking(move || ha_config::redact(&text));
+            version.text = masking
+                .await
+                .map_err(|e| RequestError::internal(e.to_string()))?;
+        }
+        Ok(())
+    }
+}
+
+/// Finds virtual IPs that are a node's own address.
+fn own_addresses(file: &str, text: &str, facts: &Facts, config: &ClusterConfig) -> Vec<Problem> {
+    let members = facts.members.values().flat_map(node_address::of);
+    let own = node_address::clashes(&config.virtual_ips, members);
+    node_address_problems(file, text, &own)
 }
 
 /// The error for a missing version. A node with stale data cannot claim that it does not exist.
@@ -324,6 +397,8 @@ struct ValidatedConfig {
     changes: Vec<String>,
     notes: Vec<String>,
     warnings: Vec<String>,
+    delivered: Delivered,
+    undone: Vec<String>,
 }
 
 /// Parses and validates a file. This is slow for large files.
@@ -333,7 +408,9 @@ fn validate(
     facts: &Facts,
     timing: &ClusterTiming,
     now: &LiveState,
+    delivered: Delivered,
 ) -> Result<ValidatedConfig, Vec<Problem>> {
+    refuse_masked(file, text).map_err(|problems| problems.0)?;
     let parsed = parse_cluster(file, text).map_err(|problems| problems.0)?;
     let (retiming, mut problems) = match timing.change((file, text), facts, &parsed) {
         Ok(change) => (change, Vec::new()),
@@ -346,6 +423,12 @@ fn validate(
     }
     let members = member_problems((file, text), facts, &parsed.config, &now.reports);
     problems.extend(members);
+    problems.extend(check_secrets::problem(
+        (file, text),
+        facts,
+        &parsed.config,
+        &delivered,
+    ));
     if !problems.is_empty() {
         return Err(problems);
     }
@@ -370,6 +453,8 @@ fn validate(
             .collect(),
         retiming,
         config: parsed.config,
+        delivered,
+        undone: Vec::new(),
     })
 }
 

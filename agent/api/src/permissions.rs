@@ -69,7 +69,7 @@ pub fn authorize(caller: &Caller, needed: Permission) -> Result<(), RequestError
         Permission::Access(needed) => match caller.access() {
             Some(access) if access >= needed => Ok(()),
             Some(access) => Err(RequestError::permission_denied(format!(
-                "permission denied: this command requires the {} role and you have {}; an admin can grant it with `ha-cli user add NAME --role {0}`, or for a web UI user on the Users page",
+                "permission denied: this command requires the {} role and you have {}; an admin can grant it with `ha-cli user add NAME --role {0} --replace`, or for a web UI user on the Users page",
                 needed.word(),
                 access.word()
             ))),
@@ -104,7 +104,7 @@ pub fn may_read_journal(
         )));
     }
     Err(RequestError::permission_denied(
-        "permission denied: reading the connection history requires its own permission; run as root or a Windows administrator on a node, or ask an admin for `ha-cli user add NAME --role ROLE --history`",
+        "permission denied: reading the connection history requires its own permission; run as root or a Windows administrator on a node, or ask an admin for `ha-cli user add NAME --role ROLE --history --replace`",
     ))
 }
 

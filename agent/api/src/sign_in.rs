@@ -10,14 +10,16 @@ mod summary;
 
 use crate::context::Context;
 use crate::error::{RequestError, too_many_sign_ins, trust_error, wrong_password};
-use crate::trust::{check_last_local_admin, message_reply, parse_access, propose_revoking};
+use crate::trust::{
+    check_last_local_admin, is_retry, message_reply, parse_access, propose_revoking, user_exists,
+};
 use crate::validate::check_name;
 use crate::work_queue::WorkQueue;
 use directory::{DirectorySignIns, directory_for};
 use ha_core::base::sync::lock;
 use ha_core::control::sign_in_throttle::SignInThrottle;
 use ha_core::state::trust::sign_in::UserUpdate;
-use ha_core::state::trust::{Access, Digest, TrustCommand};
+use ha_core::state::trust::{Access, Digest, TrustCommand, UserRecord};
 use ha_proto::control as pb;
 use ha_trust::password;
 use sessions::{Sessions, VerifiedUser};
@@ -142,7 +144,46 @@ impl SignIns {
         &self,
         r: pb::SetUserRequest,
     ) -> Result<pb::TrustReply, RequestError> {
+        let old = self.cx.consensus.facts().trust.users.get(&r.name).cloned();
+        if let Some(old) = old
+            && r.create
+            && !r.replace
+            && !is_retry(&self.cx, r.asked.as_ref())
+        {
+            return self.repeat_creation(r, old).await;
+        }
         self.update_user(r, None).await
+    }
+
+    /// Succeeds without a change if the user already is as the request asks.
+    async fn repeat_creation(
+        &self,
+        r: pb::SetUserRequest,
+        old: UserRecord,
+    ) -> Result<pb::TrustReply, RequestError> {
+        let password = Zeroizing::new(r.password);
+        if old.access != parse_access(&r.role)? || old.journal != r.journal.unwrap_or_default() {
+            return Err(user_exists(&r.name));
+        }
+        let permit = self.hashing.reserve(false)?;
+        let live = self.cx.trust.live();
+        let name = r.name.clone();
+        let job = move || {
+            password::verify(
+                &live.keyring.seal,
+                &name,
+                &password,
+                old.password.as_deref(),
+            )
+        };
+        let (is_same, _) = self.hashing.run(permit, job).await?;
+        if !is_same {
+            return Err(user_exists(&r.name));
+        }
+        Ok(message_reply(format!(
+            "user {} already has this password and role; nothing was changed",
+            r.name
+        )))
     }
 
     /// With `expect`, the change fails unless the user still has that key.
@@ -165,11 +206,11 @@ impl SignIns {
         }
         check_name(&name)?;
         let old = match facts.trust.users.get(&name) {
-            _ if r.create => None,
+            found if r.create => found.filter(|_| r.replace),
             Some(user) if user.password.is_some() => Some(user),
             Some(_) => {
                 return Err(RequestError::failed_precondition(format!(
-                    "user {name} has a credentials file or a read-only password: replace it with `ha-cli user add {name} --role ROLE`, or add another user with --web"
+                    "user {name} has a credentials file or a read-only password: replace it with `ha-cli user add {name} --role ROLE --replace`, or add another user with --web"
                 )));
             }
             None => {

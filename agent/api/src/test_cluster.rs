@@ -349,6 +349,10 @@ impl TestCluster {
         self.agents[&number].view.borrow().clone()
     }
 
+    pub fn context(&self, number: u8) -> &crate::context::Context {
+        &self.agents[&number].api.cx
+    }
+
     pub fn consensus(&self, number: u8) -> &Consensus {
         &self.agents[&number].node.consensus
     }

@@ -87,21 +87,6 @@ pub(crate) async fn add_user(
 ) -> Result<pb::RenewReply, RequestError> {
     let access = parse_access(&r.role)?;
     check_name(&r.name)?;
-    let facts = cx.consensus.facts();
-    if facts
-        .trust
-        .users
-        .get(&r.name)
-        .is_some_and(|user| user.password.is_some())
-    {
-        return Err(RequestError::already_exists(format!(
-            "user {0} signs in to the web UI: change it with `ha-cli user set {0}`, or choose another name",
-            r.name
-        )));
-    }
-    if access < Access::Admin {
-        check_last_local_admin(cx, &r.name)?;
-    }
     if r.journal && !r.password.is_empty() {
         let why = "a password user cannot read the connection history: omit --password to create a credentials file";
         return Err(RequestError::invalid_argument(why));
@@ -114,6 +99,21 @@ pub(crate) async fn add_user(
     } else {
         (password(&r.password, access)?, Vec::new())
     };
+    let facts = cx.consensus.facts();
+    let old = facts.trust.users.get(&r.name);
+    if let Some(old) = old
+        && !r.replace
+        && !is_retry(cx, r.asked.as_ref())
+    {
+        if (old.key, old.access, old.journal) == (key, access, r.journal) {
+            return Ok(certificate_reply(cx, certificate));
+        }
+        return Err(user_exists(&r.name));
+    }
+    // The new credential does not sign in to the web UI.
+    if access < Access::Admin || old.is_some_and(|old| old.password.is_some()) {
+        check_last_local_admin(cx, &r.name)?;
+    }
     let command = TrustCommand::AddUser {
         name: r.name.clone(),
         access,
@@ -123,6 +123,17 @@ pub(crate) async fn add_user(
     let demoted = (access < Access::Admin).then_some(r.name.as_str());
     propose_revoking(cx, &r.by, r.asked.as_ref(), command, demoted).await?;
     Ok(certificate_reply(cx, certificate))
+}
+
+/// Whether the request has been committed, so that the user who exists may be its own result.
+pub(crate) fn is_retry(cx: &Context, asked: Option<&pb::Asked>) -> bool {
+    cx.earlier_result(cx.env.clock.wall(), asked).is_some()
+}
+
+pub(crate) fn user_exists(name: &str) -> RequestError {
+    RequestError::already_exists(format!(
+        "user {name} already exists: choose another name, or run `ha-cli user add` with --replace, which revokes that user's credentials"
+    ))
 }
 
 /// Issues a new certificate for the same user and key. No state changes: a removed user stays
@@ -139,7 +150,7 @@ pub(crate) async fn renew(
         requested_key(&r.request).map_err(|e| RequestError::invalid_argument(e.to_string()))?;
     if key != user.key || user.is_from_directory() {
         return Err(RequestError::permission_denied(
-            "cannot renew a certificate for a different key: ask an admin to run `ha-cli user add`",
+            "cannot renew a certificate for a different key: ask an admin to run `ha-cli user add` with --replace",
         ));
     }
     let (name, access) = (r.name, user.access);

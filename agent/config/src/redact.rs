@@ -1,9 +1,11 @@
 //! Hides credentials in the text of `agent.toml` or `cluster.toml`, for a reader who needs none.
 //!
 //! Values are found by their place in the parsed document, however the file spells it. Comments are
-//! dropped, because they may hold an earlier password.
+//! dropped, because they may hold an earlier password. A valid `cluster.toml` stays valid, so that
+//! its other settings can be read, but [`refuse_masked`] keeps it from being used.
 
-use ha_core::model::secrets::{without_credentials, without_query};
+use crate::problems::{Problem, Problems};
+use ha_core::model::secrets::{PLACEHOLDER, without_credentials, without_query};
 use std::ops::Range;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
@@ -11,6 +13,8 @@ use toml_parser::Source;
 use toml_parser::lexer::TokenKind;
 
 const MASK: &str = "[hidden]";
+/// The bytes of [`MASK`], for `send_hex`.
+const HEX_MASK: &str = "5b68696464656e5d";
 /// The keys of an `[[action]]` that are shown. A misspelt `command` is not among them.
 const ACTION_KEYS: [&str; 7] = [
     "name",
@@ -32,8 +36,10 @@ pub fn redact(text: &str) -> String {
         .filter(|token| token.kind() == TokenKind::Comment);
     let comments = comments.map(|token| (token.span().start()..token.span().end(), String::new()));
     let mut edits: Vec<(Range<usize>, String)> = comments.collect();
-    for (key, value) in document.get_ref() {
-        collect(&mut vec![key.get_ref()], value, &mut edits);
+    for found in credentials(document.get_ref()) {
+        if found.shown != found.value {
+            edits.push((found.span, format!("{:?}", found.shown)));
+        }
     }
     edits.sort_by_key(|(span, _)| span.start);
     let (mut shown, mut copied) = (String::new(), 0);
@@ -47,25 +53,79 @@ pub fn redact(text: &str) -> String {
     shown + &text[copied..]
 }
 
+/// Refuses a text from [`redact`], whose masks would take the place of the real values.
+///
+/// # Errors
+/// Names the first masked value.
+pub fn refuse_masked(file: &str, text: &str) -> Result<(), Problems> {
+    // A large file parses slowly.
+    if !has_mask(text) {
+        return Ok(());
+    }
+    let Ok(document) = DeTable::parse(text) else {
+        return Ok(());
+    };
+    let all = credentials(document.get_ref());
+    let Some(masked) = all.into_iter().find(|found| has_mask(found.value)) else {
+        return Ok(());
+    };
+    let line = text[..masked.span.start].split('\n').count();
+    Err(Problems(vec![Problem {
+        file: file.to_owned(),
+        line: u32::try_from(line).unwrap_or(u32::MAX),
+        key: masked.key,
+        found: format!("{MASK} in place of a value that only an admin can read"),
+        remedy:
+            "write the real value, or start from the text that `ha-cli config show` gives an admin"
+                .to_owned(),
+    }]))
+}
+
+pub(crate) fn has_mask(text: &str) -> bool {
+    text.contains(MASK) || text.contains(HEX_MASK)
+}
+
+/// A value that can hold a credential.
+struct Credential<'a> {
+    key: String,
+    span: Range<usize>,
+    value: &'a str,
+    /// What to show in its place.
+    shown: String,
+}
+
+fn credentials<'a>(document: &'a DeTable<'_>) -> Vec<Credential<'a>> {
+    let mut found = Vec::new();
+    for (key, value) in document {
+        collect(&mut vec![key.get_ref()], value, &mut found);
+    }
+    found
+}
+
 fn collect<'a>(
     path: &mut Vec<&'a str>,
     value: &'a Spanned<DeValue<'_>>,
-    edits: &mut Vec<(Range<usize>, String)>,
+    found: &mut Vec<Credential<'a>>,
 ) {
     match value.get_ref() {
         DeValue::Table(table) => {
             for (key, item) in table {
                 path.push(key.get_ref());
-                collect(path, item, edits);
+                collect(path, item, found);
                 path.pop();
             }
         }
-        DeValue::Array(items) => items.iter().for_each(|item| collect(path, item, edits)),
+        DeValue::Array(items) => items.iter().for_each(|item| collect(path, item, found)),
         // A flag cannot hold a credential.
         DeValue::Boolean(_) => {}
         other => {
-            let hidden = hidden(path, other.as_str().unwrap_or_default());
-            edits.extend(hidden.map(|text| (value.span(), format!("{text:?}"))));
+            let text = other.as_str().unwrap_or_default();
+            found.extend(hidden(path, text).map(|shown| Credential {
+                key: path.join("."),
+                span: value.span(),
+                value: text,
+                shown,
+            }));
         }
     }
 }
@@ -73,16 +133,18 @@ fn collect<'a>(
 /// What to show in place of a value, if it can hold a credential.
 fn hidden(path: &[&str], value: &str) -> Option<String> {
     let mask = || MASK.to_owned();
-    let shown = match path {
-        ["action", key, ..] if !ACTION_KEYS.contains(key) => return Some(mask()),
-        ["notify", "headers", ..] | [.., "send" | "send_hex"] => return Some(mask()),
+    Some(match path {
+        ["action", key, ..] if !ACTION_KEYS.contains(key) => mask(),
+        // The parser requires the placeholder in a header such as `Authorization`.
+        ["notify", "headers", ..] if value.contains(PLACEHOLDER) => mask() + PLACEHOLDER,
+        ["notify", "headers", ..] | [.., "send" | "secret_value"] => mask(),
+        [.., "send_hex"] => HEX_MASK.to_owned(),
         ["notify", "webhook" | "proxy"] | ["notify", "oauth", "token_url"] => {
             without_credentials(value, mask)
         }
         [.., "path"] => without_query(value, mask),
         _ => return None,
-    };
-    (shown != value).then_some(shown)
+    })
 }
 
 #[cfg(test)]
@@ -146,6 +208,23 @@ oauth.client_id = "ha"
             assert!(shown.contains(kept), "{shown}");
         }
         assert!(DeTable::parse(&shown).is_ok(), "{shown}");
+    }
+
+    #[test]
+    fn a_masked_file_can_be_read_but_not_used() {
+        let with_header = CLUSTER.replace(
+            "[notify.headers]",
+            "secret = 'chat'\n[notify.headers]\nAuthorization = 'Bearer {secret}'",
+        );
+        let shown = redact(&with_header);
+        crate::parse_cluster("c", &shown).unwrap();
+        assert!(refuse_masked("c", &shown).is_err());
+        assert_eq!(refuse_masked("c", &with_header), Ok(()));
+        for key in ["send_hex = '00'", "secret_value = 'k'", "path = '/?k'"] {
+            let shown = redact(&format!("[backend.check]\n{key}"));
+            assert_eq!(refuse_masked("c", &shown).unwrap_err().0[0].line, 2);
+        }
+        assert_eq!(refuse_masked("c", "display_name = '[hidden]'"), Ok(()));
     }
 
     #[test]

@@ -2,46 +2,68 @@
 
 mod response;
 
+use crate::CheckContext;
 use crate::pattern::{MatchSchedule, compiled};
 use crate::progress::{ProbePhase, ProbeProgress, with_timeout};
 use crate::tcp::connect;
-use crate::tls::{TlsRequest, TrustStores, open};
+use crate::tls::{TlsRequest, open};
 use ha_core::base::network::host_without_port;
 use ha_core::model::check::{CheckResult, CheckStatus, HttpCheck, Probe, WITHIN_MAX};
+use ha_core::model::secrets::PLACEHOLDER;
 use response::Response;
 use std::net::SocketAddr;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 
-pub(crate) async fn probe(asked: &Probe, check: &HttpCheck, stores: &TrustStores) -> CheckResult {
+pub(crate) async fn probe(asked: &Probe, check: &HttpCheck, context: &CheckContext) -> CheckResult {
     let (progress, to) = (ProbeProgress::default(), asked.to());
     with_timeout(asked, &progress, async {
+        let path = path_with_secret(check, context).await?;
         let Some(tls) = &check.tls else {
             let stream = connect(asked).await?;
             progress.enter(ProbePhase::Answer);
-            return ask(stream, to, check).await;
+            return ask(stream, to, check, &path).await;
         };
         let host = check.host.as_deref().map(host_without_port);
         let request = TlsRequest {
             sni: tls.sni.as_deref().or(host),
             verify: tls.verify,
         };
-        let stream = open(asked, request, stores, &progress).await?;
+        let stream = open(asked, request, &context.tls, &progress).await?;
         progress.enter(ProbePhase::Answer);
-        ask(stream, to, check).await
+        ask(stream, to, check, &path).await
     })
     .await
+}
+
+async fn path_with_secret(
+    check: &HttpCheck,
+    context: &CheckContext,
+) -> Result<String, CheckResult> {
+    let Some(name) = &check.secret else {
+        return Ok(check.path.clone());
+    };
+    let read = context.secrets.wait().await;
+    let why = match read(name) {
+        Ok(value) if value.chars().all(|c| c.is_ascii_graphic()) => {
+            return Ok(check.path.replace(PLACEHOLDER, &value));
+        }
+        Ok(_) => format!("secret {name} has a space or a character that a URL cannot contain"),
+        Err(why) => why,
+    };
+    Err(CheckResult::of(CheckStatus::SockErr).with_text(&why))
 }
 
 async fn ask(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
     to: SocketAddr,
     check: &HttpCheck,
+    path: &str,
 ) -> Result<CheckResult, CheckResult> {
     let bad = |why: &str| {
         CheckResult::of(CheckStatus::L7Rsp).with_text(&format!("no valid HTTP response: {why}"))
     };
     // The configuration allows no space or control character in any of these.
-    let (method, path) = (&check.method, &check.path);
+    let method = &check.method;
     let host = check.host.clone().unwrap_or_else(|| to.to_string());
     // As in HAProxy. Servers answer 411 if a method that takes a body has no length.
     let length = match method.as_str() {

@@ -52,12 +52,16 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The local resources of checks: actions, services and trusted certificates.
+/// Returns the value of a secret by its name, or a message for the user.
+pub type SecretReader = Box<dyn Fn(&str) -> Result<String, String> + Send + Sync>;
+
+/// The local resources of checks: actions, services, trusted certificates and secrets.
 #[derive(Default)]
 pub struct CheckContext {
     actions: BTreeMap<String, command::ActionSlot>,
     services: platform::Services,
     tls: tls::TrustStores,
+    secrets: tokio::sync::SetOnce<SecretReader>,
 }
 
 impl CheckContext {
@@ -69,6 +73,11 @@ impl CheckContext {
             actions: named.collect(),
             ..CheckContext::default()
         }
+    }
+
+    /// Lets checks read secrets. Until the first call, a check that needs one waits.
+    pub fn read_secrets_with(&self, reader: SecretReader) {
+        self.secrets.set(reader).ok();
     }
 
     /// The actions defined on this node.
@@ -159,7 +168,7 @@ pub fn probe(
             CheckKind::Tcp { close, .. } => tcp::probe(&probe, *close).await,
             CheckKind::Exchange { steps, .. } => exchange::probe(&probe, steps, &context.tls).await,
             CheckKind::TlsHello { sni, .. } => tls::hello::probe(&probe, sni.as_deref()).await,
-            CheckKind::Http(http) => http::probe(&probe, http, &context.tls).await,
+            CheckKind::Http(http) => http::probe(&probe, http, &context).await,
             CheckKind::Tls { sni, days, .. } => {
                 tls::probe(&probe, sni.as_deref(), *days, &context.tls).await
             }

@@ -76,7 +76,7 @@ pub fn fit_into_entry(mut facts: Facts) -> std::io::Result<Facts> {
             // Keep the active configuration. If it is still too large, the proposal reports that.
             if history.len() > 1 {
                 history.pop_front();
-            } else if !halve_outage_history(&mut facts) {
+            } else if facts.edit_base.take().is_none() && !halve_outage_history(&mut facts) {
                 break;
             }
         }

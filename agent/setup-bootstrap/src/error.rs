@@ -20,6 +20,8 @@ pub enum BootstrapError {
     #[error(transparent)]
     Io(#[from] io::Error),
     #[error(transparent)]
+    Config(#[from] ha_config::Problems),
+    #[error(transparent)]
     Identity(#[from] IdentityError),
     #[error(transparent)]
     Trust(#[from] TrustError),

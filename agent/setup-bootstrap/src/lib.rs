@@ -36,10 +36,13 @@ use ha_os::wall_now;
 use ha_trust::authority::{Authority, SealKey, request};
 use ha_trust::identity::Subject;
 use ha_trust::keyring::Keyring;
+use ha_trust::seal::secret_label;
 use ha_trust::store::TrustStore;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// The name of the configuration in messages.
+const FILE: &str = "cluster.toml";
 /// The time limit for writing a new cluster's Raft log. It allows for a large stick table.
 const CREATE_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long `join` waits for a member.
@@ -51,12 +54,18 @@ pub const JOIN_TIMEOUT: Duration = Duration::from_secs(15);
 /// The data directory is in use, a write fails, or this node is a witness.
 pub async fn create(
     config: &AgentConfig,
-    cluster: ClusterFile,
-    text: String,
+    mut cluster: ClusterFile,
+    mut text: String,
     id: Option<NodeId>,
 ) -> Result<Identity, BootstrapError> {
     if config.role == Role::Witness {
         return Err(BootstrapError::WitnessFirst { command: "init" });
+    }
+    ha_config::refuse_masked(FILE, &text)?;
+    let seal = SealKey::generate()?;
+    let secrets = store_secrets(&mut text, &seal)?;
+    if !secrets.is_empty() {
+        cluster = ha_config::parse_cluster(FILE, &text)?;
     }
     claim(config)?;
     let me = id.unwrap_or_else(new_id);
@@ -68,8 +77,12 @@ pub async fn create(
         data_dir: staging::stage(&config.data_dir)?,
         ..config.clone()
     };
-    let create_authority =
-        create_authority(&staged, &identity, cluster.config.certificate_lifetime)?;
+    let create_authority = create_authority(
+        &staged,
+        &identity,
+        seal,
+        cluster.config.certificate_lifetime,
+    )?;
     let commands = [
         Command::Found {
             cluster_id: identity.cluster_id,
@@ -78,15 +91,26 @@ pub async fn create(
         },
         Command::Trust(create_authority),
         Command::AddMember(member(config, me)),
-        Command::Configure {
-            config: cluster.config,
-            text,
-            expect: None,
-        },
     ];
+    let configure = Command::Configure {
+        config: cluster.config,
+        text,
+        expect: None,
+    };
+    let commands = commands.into_iter().chain(secrets).chain([configure]);
     let identity = write_cluster(&staged, identity, commands, "init", None).await?;
     staging::commit(&config.data_dir, wall_now())?;
     Ok(identity)
+}
+
+/// Takes the values of secrets out of `text`, and returns the commands that store them.
+fn store_secrets(text: &mut String, seal: &SealKey) -> Result<Vec<Command>, BootstrapError> {
+    let mut commands = Vec::new();
+    for (name, value) in ha_config::extract_secrets(text, |value| seal.secret_id(value)) {
+        let sealed = seal.encrypt(&secret_label(&name), value.as_bytes())?;
+        commands.push(Command::Trust(TrustCommand::SetSecret { name, sealed }));
+    }
+    Ok(commands)
 }
 
 /// Claims the data directory for a new node. During an interrupted swap the directory looks empty
@@ -147,12 +171,10 @@ async fn write_cluster(
 fn create_authority(
     config: &AgentConfig,
     identity: &Identity,
+    seal: SealKey,
     lifetime: Duration,
 ) -> Result<TrustCommand, BootstrapError> {
-    let (authority, seal) = (
-        Authority::generate(identity.cluster_id, wall_now())?,
-        SealKey::generate()?,
-    );
+    let authority = Authority::generate(identity.cluster_id, wall_now())?;
     let command = TrustCommand::Introduce {
         fingerprint: authority.fingerprint(),
         certificate: authority.certificate().to_vec(),

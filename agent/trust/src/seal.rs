@@ -68,6 +68,12 @@ impl SealKey {
         hash
     }
 
+    /// Identifies the value of a secret in its name, and reveals nothing without this key.
+    pub fn secret_id(&self, value: &str) -> u32 {
+        let [a, b, c, d, ..] = self.hash("secret id", value.as_bytes());
+        u32::from_be_bytes([a, b, c, d])
+    }
+
     fn key(&self) -> Result<aead::LessSafeKey, TrustError> {
         Ok(aead::LessSafeKey::new(
             aead::UnboundKey::new(&aead::CHACHA20_POLY1305, &self.0)

@@ -305,11 +305,17 @@ pub enum Command {
             hide_default_value = true
         )]
         expect_version: u64,
+        /// Undo what forms and editing commands have changed since a file was last applied
+        #[arg(long)]
+        force: bool,
     },
     /// Show what `apply` would change
     Diff {
         /// The new cluster.toml (`-` for standard input)
         file: PathBuf,
+        /// Exit with 1 if the file differs from the active configuration
+        #[arg(long)]
+        exit_code: bool,
     },
     /// Restore an earlier configuration version; asks for confirmation only on a terminal
     #[command(after_help = examples![

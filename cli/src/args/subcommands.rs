@@ -94,8 +94,10 @@ pub enum TokenCommand {
 pub enum UserCommand {
     /// Add a user with a credentials file, or with a password for the web UI
     ///
-    /// Without --web, this replaces an earlier credentials file or read-only password of that name.
-    #[command(mut_group("PasswordSource", |group| group.requires("web").conflicts_with_all(["password", "file"])))]
+    /// If the user exists with the same password and permissions, nothing changes. Any other
+    /// existing user needs --replace.
+    #[command(group = clap::ArgGroup::new("with_password"))]
+    #[command(mut_group("PasswordSource", |group| group.requires("with_password").conflicts_with("file")))]
     Add {
         /// User name, as shown in the event log
         name: String,
@@ -106,15 +108,19 @@ pub enum UserCommand {
         /// Allow reading the connection history, which no role includes
         #[arg(long, conflicts_with = "password")]
         history: bool,
-        /// Print a password for reading statistics over HTTP instead of writing a file
-        #[arg(long, conflicts_with = "file")]
+        /// Use a password for reading statistics over HTTP instead of writing a file; it is
+        /// generated and printed unless --password-file is given
+        #[arg(long, group = "with_password", conflicts_with = "file")]
         password: bool,
         /// Path of the credentials file [default: NAME.json in the current directory]
         #[arg(long, value_name = "FILE")]
         file: Option<PathBuf>,
         /// Let the user sign in to the web UI; prompts for the password, or reads standard input
-        #[arg(long, conflicts_with_all = ["password", "file"])]
+        #[arg(long, group = "with_password", conflicts_with = "file")]
         web: bool,
+        /// Replace an existing user of this name, whose credentials stop working
+        #[arg(long)]
+        replace: bool,
         #[command(flatten)]
         source: PasswordSource,
     },

@@ -349,14 +349,45 @@ impl Cluster {
             .ok_or_else(|| Failure::unexpected("the agent did not report its node name"))
     }
 
-    /// Applies a configuration if `expect_version` is active (0 for any).
+    /// Applies an edit of the configuration if `expect_version` is active (0 for any).
     pub async fn apply(
         &mut self,
         text: String,
         file: String,
         expect_version: u64,
     ) -> Result<Applied, Failure> {
-        let body = apply_request(text, file, expect_version, false);
+        self.send_apply(apply_request(text, file, expect_version, false))
+            .await
+    }
+
+    /// Like [`Self::apply`], for a file that may be older than the active version. `force` lets it
+    /// undo edits.
+    pub async fn apply_file(
+        &mut self,
+        text: String,
+        file: String,
+        expect_version: u64,
+        force: bool,
+    ) -> Result<Applied, Failure> {
+        let mut body = apply_request(text, file, expect_version, false);
+        body.from_file = true;
+        body.force = force;
+        self.send_apply(body).await
+    }
+
+    /// What [`Self::apply_file`] would change.
+    pub async fn diff_file(
+        &mut self,
+        text: String,
+        file: String,
+        expect_version: u64,
+    ) -> Result<Applied, Failure> {
+        let mut body = apply_request(text, file, expect_version, true);
+        body.from_file = true;
+        self.dry_run(body).await
+    }
+
+    async fn send_apply(&mut self, body: ApplyRequest) -> Result<Applied, Failure> {
         if body.text.len() > FILE_MAX {
             return self.too_large(&body).await;
         }
@@ -484,22 +515,8 @@ impl Cluster {
         self.change(body, rpc!(create_token)).await
     }
 
-    /// Adds a user for a certificate request (PKCS #10, DER). `journal` grants access to the
-    /// connection history.
-    pub async fn add_user(
-        &mut self,
-        name: String,
-        role: String,
-        journal: bool,
-        request: Vec<u8>,
-    ) -> Result<RenewReply, Failure> {
-        let body = AddUserRequest {
-            name,
-            role,
-            journal,
-            request,
-            ..Default::default()
-        };
+    /// Adds a user with a certificate or a read-only password.
+    pub async fn add_user(&mut self, body: AddUserRequest) -> Result<RenewReply, Failure> {
         self.change(body, rpc!(add_user)).await
     }
 
@@ -507,22 +524,6 @@ impl Cluster {
     pub async fn set_user(&mut self, body: SetUserRequest) -> Result<String, Failure> {
         self.extend_timeout(PASSWORD_TIMEOUT);
         Ok(self.change(body, rpc!(set_user)).await?.message)
-    }
-
-    /// Adds a user for HTTP statistics. `password` is the password's digest.
-    pub async fn add_reader(
-        &mut self,
-        name: String,
-        role: String,
-        password: Vec<u8>,
-    ) -> Result<(), Failure> {
-        let body = AddUserRequest {
-            name,
-            role,
-            password,
-            ..Default::default()
-        };
-        self.change(body, rpc!(add_user)).await.map(drop)
     }
 
     /// Renews the caller's certificate from a certificate request (PKCS #10, DER).
@@ -562,9 +563,8 @@ fn apply_request(text: String, file: String, expect_version: u64, dry_run: bool)
         file,
         dry_run,
         expect_version,
-        keep_timing: false,
         by: caller_identity(),
-        asked: None,
+        ..ApplyRequest::default()
     }
 }
 

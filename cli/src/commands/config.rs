@@ -21,6 +21,7 @@ pub(super) async fn apply(
     file: &Path,
     yes: bool,
     expect: u64,
+    force: bool,
 ) -> Result<Exit, Failure> {
     let (text, name) = read(file)?;
     if confirm::given(yes) {
@@ -29,7 +30,7 @@ pub(super) async fn apply(
             0 => ctx.cluster.status().await?.config_version,
             expect => expect,
         };
-        let applied = ctx.cluster.apply(text, name, expect).await?;
+        let applied = ctx.cluster.apply_file(text, name, expect, force).await?;
         return report(ctx, &applied);
     }
     if !confirm::is_interactive(ctx) {
@@ -45,20 +46,33 @@ pub(super) async fn apply(
     } else {
         expect
     };
-    let planned = ctx.cluster.diff(text.clone(), name.clone(), expect).await?;
+    let planned = ctx
+        .cluster
+        .diff_file(text.clone(), name.clone(), expect)
+        .await?;
     if !planned.reply.problems.is_empty() || planned.reply.changes.is_empty() {
         return report(ctx, &planned);
     }
     print_changes(ctx, &planned)?;
-    confirm::require(ctx, false, "Apply?").await?;
-    let applied = ctx.cluster.apply(text, name, expect).await?;
+    let undoes = !planned.reply.undone.is_empty();
+    let question = if undoes {
+        "Apply, and undo these edits?"
+    } else {
+        "Apply?"
+    };
+    confirm::require(ctx, false, question).await?;
+    let applied = ctx.cluster.apply_file(text, name, expect, undoes).await?;
     report_result(ctx, &applied)
 }
 
-pub(super) async fn diff(ctx: &mut Context, file: &Path) -> Result<Exit, Failure> {
+pub(super) async fn diff(ctx: &mut Context, file: &Path, exit_code: bool) -> Result<Exit, Failure> {
     let (text, name) = read(file)?;
-    let planned = ctx.cluster.diff(text, name, 0).await?;
-    report(ctx, &planned)
+    let planned = ctx.cluster.diff_file(text, name, 0).await?;
+    let exit = report(ctx, &planned)?;
+    if exit_code && !planned.reply.changes.is_empty() {
+        return Ok(Exit::Unexpected);
+    }
+    Ok(exit)
 }
 
 /// Shows the changes, asks for confirmation and rolls back to exactly that version.
@@ -179,7 +193,15 @@ pub(super) async fn show(ctx: &mut Context, version: Option<u64>) -> Result<Exit
             text if text.contains("\r\n") => "\r\n",
             _ => "\n",
         };
-        ctx.out.document(&format!("{}{end}", found.text))?;
+        let mut mark = found.export_mark;
+        if !mark.is_empty() {
+            mark += if found.text.contains("\r\n") {
+                "\r\n"
+            } else {
+                "\n"
+            };
+        }
+        ctx.out.document(&format!("{mark}{}{end}", found.text))?;
     }
     Ok(exit)
 }
@@ -273,6 +295,7 @@ fn print_changes(ctx: &Context, applied: &Applied) -> Result<(), Failure> {
             ctx.out.painter.paint(change, tint(change))
         ))?;
     }
+    print_remarks(ctx, "undoes an edit", &applied.reply.undone)?;
     print_remarks(ctx, "warning", &applied.reply.warnings)?;
     print_remarks(ctx, "note", &applied.reply.notes)
 }

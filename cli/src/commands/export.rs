@@ -33,6 +33,11 @@ pub(super) async fn run(ctx: &mut Context) -> Result<Exit, Failure> {
         Failure::new(Exit::NotFound, "the cluster has no configuration")
             .remedy("apply one with `ha-cli apply cluster.toml`")
     })?;
+    // HAProxy would send the mask in place of the real value.
+    if ha_config::refuse_masked("", &config.text).is_err() {
+        let message = "the configuration has values that only an admin can read";
+        return Err(Failure::new(Exit::Refused, message).remedy("export it as an admin"));
+    }
     let servers = ctx.cluster.status().await?.servers;
     let servers = servers.into_iter().map(|s| ActiveServer {
         address: s.host.parse().ok(),

@@ -79,6 +79,41 @@ fn apply_without_confirmation_or_file_is_a_usage_error() {
 }
 
 #[test]
+fn diff_reports_drift_by_its_exit_code_on_request() {
+    let mock = Mock::new();
+    let file = file_with("[cluster]\n");
+    for (changes, code) in [(vec![], 0), (vec!["- notify on-call".to_owned()], 1)] {
+        mock.state().apply.changes = changes;
+        assert_eq!(mock.run(&["diff", &file.path, "--exit-code"]).code, code);
+        assert_eq!(mock.run(&["diff", &file.path]).code, 0);
+    }
+}
+
+#[test]
+fn an_export_begins_with_its_mark() {
+    let version = ConfigVersion {
+        version: 7,
+        text: "a = 1\r\n".into(),
+        export_mark: "# mark".into(),
+        ..ConfigVersion::default()
+    };
+    let mock = Mock::with(|state| state.history = vec![version]);
+    assert_eq!(mock.run(&["config", "show"]).out, "# mark\r\na = 1\r\n");
+}
+
+#[test]
+fn a_masked_configuration_is_not_exported_to_haproxy() {
+    let version = ConfigVersion {
+        version: 7,
+        text: "[[backend]]\ncheck = { exchange = 25, send = '[hidden]' }".into(),
+        ..ConfigVersion::default()
+    };
+    let mock = Mock::with(|state| state.history = vec![version]);
+    let ran = mock.run(&["export", "--haproxy"]);
+    ran.assert_failure(4, &["only an admin"]);
+}
+
+#[test]
 fn configurations_are_listed_and_shown() {
     let version = |version, text: &str| ConfigVersion {
         version,
@@ -86,6 +121,7 @@ fn configurations_are_listed_and_shown() {
         by: "ann@desk".into(),
         summary: "1 server added".into(),
         text: text.into(),
+        ..ConfigVersion::default()
     };
     let mock = Mock::with(|state| state.history = vec![version(6, "old\n"), version(7, "new\n")]);
     let ran = mock.run(&["config", "history"]);

@@ -58,7 +58,7 @@ fn user_add_never_overwrites_a_credentials_file() {
     );
     let asked = mock.state().requests.len();
     let again = mock.run(&["user", "add", "alice", "--role", "operator", "--file", file]);
-    again.assert_failure(2, &["already exists"]);
+    again.assert_failure(2, &["already exists", "--replace"]);
     assert_eq!(mock.state().requests.len(), asked, "no request was sent");
     assert_eq!(
         mock.run(&["user", "add", "alice", "--role", "king"]).code,

@@ -196,6 +196,17 @@ fn an_address_in_use_is_refused_without_disturbing_its_machine() {
             refused.contains(&words) && refused.contains("virtual_ip.address"),
             "{address}: {refused}"
         );
+        if address == client {
+            let preview = run
+                .cluster
+                .cli(&["diff", &run.cluster.write_config(&config)]);
+            let preview = preview.expect("a migration can be previewed");
+            assert!(
+                preview.contains("+ virtual_ip")
+                    && preview.contains("needs the address to be free"),
+                "{preview}"
+            );
+        }
         for node in nodes() {
             run.cluster
                 .status_at(node.number)

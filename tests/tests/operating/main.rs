@@ -24,6 +24,7 @@ mod rejoining;
 mod remote_user;
 mod removal;
 mod rolling;
+mod scripted;
 mod secrets;
 mod stale;
 mod survivor;

@@ -119,9 +119,9 @@ fn no_credential_is_shown_outside_the_configuration() {
         .expect("a user");
     let password = user["password"].as_str().expect("a password");
     let url = "http://127.0.0.1:8404/api/v1/configuration?version=3";
+    let text = machine.sh(&format!("curl -sSf -u 'ops:{password}' '{url}'"));
     assert!(
-        machine
-            .sh(&format!("curl -sSf -u 'ops:{password}' '{url}'"))
-            .contains(MARKER)
+        text.contains("/ready?[hidden]") && !text.contains(MARKER),
+        "{text}"
     );
 }

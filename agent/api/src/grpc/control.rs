@@ -370,6 +370,22 @@ impl ControlService {
         }
     }
 
+    /// Each node on the way masks the text, because the others may be of an older release.
+    pub(super) async fn config_history_for_role(
+        &self,
+        origin: &Origin,
+        r: pb::ConfigHistoryRequest,
+    ) -> RpcResult<pb::ConfigHistoryReply> {
+        let mut reply = match self.owner(origin).await? {
+            Some(owner) => forward(&owner, "ConfigHistory", origin, r).await?,
+            None => Response::new(self.api.config.config_history(r).await?),
+        };
+        if origin.who.caller.access() != Some(Access::Admin) {
+            self.api.config.mask(reply.get_mut()).await?;
+        }
+        Ok(reply)
+    }
+
     /// A viewer may call `Diff`, so it must never apply the file.
     pub(super) async fn dry_run(
         &self,

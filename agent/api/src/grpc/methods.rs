@@ -189,7 +189,7 @@ methods! {
     Diff diff(ApplyRequest) -> ApplyReply: VIEWER read custom dry_run;
     CheckConfigOnNode check_config_on_node(CheckConfigRequest) -> CheckConfigReply: MEMBER read local node_checks.check_config_on_node;
     Rollback rollback(RollbackRequest) -> ApplyReply: ADMIN change leader config.rollback;
-    ConfigHistory config_history(ConfigHistoryRequest) -> ConfigHistoryReply: VIEWER read owner config.config_history;
+    ConfigHistory config_history(ConfigHistoryRequest) -> ConfigHistoryReply: VIEWER read custom config_history_for_role;
     SetSecret set_secret(SetSecretRequest) -> TrustReply: ADMIN change leader trust::secrets::set_secret;
     Secrets secrets(SecretsRequest) -> SecretsReply: ADMIN read leader trust::secrets::secrets;
     RemoveSecret remove_secret(RemoveSecretRequest) -> TrustReply: ADMIN change leader trust::secrets::remove_secret;

@@ -338,6 +338,46 @@ async fn failed_sign_ins_are_limited_and_audited() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_user_is_added_again_only_unchanged_or_with_replace() {
+    let cluster = start().await;
+    let mut admin = cluster.admin(2);
+    let key = |name: &str| cluster.consensus(1).facts().trust.users[name].key;
+    let reader = |password: &str, replace| pb::AddUserRequest {
+        name: "scraper".into(),
+        role: "viewer".into(),
+        password: ha_trust::password_key(password).0.to_vec(),
+        replace,
+        ..Default::default()
+    };
+    admin.add_user(reader(PASSWORD, false)).await.unwrap();
+    for (password, replace, is_accepted) in [
+        (PASSWORD, false, true),
+        ("second-password", false, false),
+        ("second-password", true, true),
+    ] {
+        let before = [key("alice"), key("scraper")];
+        let alice = pb::SetUserRequest {
+            name: "alice".into(),
+            role: "admin".into(),
+            password: password.into(),
+            create: true,
+            replace,
+            ..Default::default()
+        };
+        let refusals = [
+            admin.set_user(alice).await.err(),
+            admin.add_user(reader(password, replace)).await.err(),
+        ];
+        for refusal in refusals {
+            assert_eq!(refusal.is_none(), is_accepted, "{refusal:?}");
+            assert!(refusal.is_none_or(|r| r.message().contains("--replace")));
+        }
+        assert_eq!(key("alice") != before[0], replace);
+        assert_eq!(key("scraper") != before[1], replace);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn read_only_passwords_stay_read_only() {
     let cluster = start().await;
     // alice:first-password

@@ -129,6 +129,16 @@ pub(crate) fn open_secret(cx: &Context, name: &str) -> Result<Zeroizing<String>,
     Ok(Zeroizing::new(text.to_owned()))
 }
 
+/// Lets this node's health checks decrypt secrets.
+pub(crate) fn share_with_checks(cx: &Arc<Context>) {
+    // The context owns the reader, so a strong reference would keep both for ever.
+    let weak = Arc::downgrade(cx);
+    cx.actions.read_secrets_with(Box::new(move |name| {
+        let cx = weak.upgrade().ok_or("the agent is stopping")?;
+        open_secret(&cx, name).map(|value| value.as_str().to_owned())
+    }));
+}
+
 fn require_cluster_key(cx: &Context) -> Result<(), String> {
     let fault = cx.trust.cluster_key_fault();
     fault.map_or(Ok(()), |fault| Err(format!("{}: {fault}", cx.member.name)))
@@ -141,6 +151,11 @@ fn used_by(config: &ClusterConfig, name: &str) -> Vec<String> {
     let mut users = Vec::from_iter(using.map(|n| format!("notify {}", n.name)));
     if config.backup.as_ref().is_some_and(|b| b.secret == name) {
         users.push("backup".to_owned());
+    }
+    for (secret, user) in config.check_secrets() {
+        if secret == name {
+            users.push(user);
+        }
     }
     users
 }

@@ -1,14 +1,17 @@
 //! `[backend.check]`, and `check` of a server: the kind of health check and its schedule.
 
 use super::check_connect::{self, RawVerifyHost};
+use super::notify::parse_secret_name;
 use crate::bounded_list::BoundedList;
 use crate::problems::Checker;
+use crate::secret_values::is_secret_value;
 use crate::units::ConfigDuration;
 use ha_core::base::hex;
 use ha_core::model::check::{
     CheckClose, CheckKind, ExchangeStep, HttpCheck, HttpsCheck, KindName, ProbeOrigin,
     WITHIN_DEFAULT, WITHIN_MAX,
 };
+use ha_core::model::secrets::PLACEHOLDER;
 use ha_core::model::{AgentCheck, Check, SeenBy};
 use serde::Deserialize;
 use std::net::IpAddr;
@@ -40,10 +43,21 @@ pub const fn kind_options(kind: KindName) -> Option<&'static [&'static str]> {
             "ca_file",
             "verifyhost",
         ],
-        KindName::Http => &["method", "path", "host", "status", "expect", "send_proxy"],
+        KindName::Http => &[
+            "method",
+            "path",
+            "secret",
+            "secret_value",
+            "host",
+            "status",
+            "expect",
+            "send_proxy",
+        ],
         KindName::Https => &[
             "method",
             "path",
+            "secret",
+            "secret_value",
             "host",
             "status",
             "expect",
@@ -137,6 +151,11 @@ pub struct RawCheck {
     pub method: Option<Spanned<String>>,
     /// HTTP path. Default: `"/"`.
     pub path: Option<Spanned<String>>,
+    /// Name of the secret whose value replaces `{secret}` in `path`.
+    pub secret: Option<Spanned<String>>,
+    /// In place of `secret`: the value itself. The cluster stores it as a secret, and keeps only
+    /// that secret's name in the configuration.
+    pub secret_value: Option<Spanned<String>>,
     /// HTTP `Host` header. Default: the address.
     pub host: Option<Spanned<String>>,
     /// HTTP status, range, or a list of them. Default: `"200-399"`.
@@ -223,7 +242,7 @@ impl RawCheck {
     pub fn options(&self) -> PresentKeys {
         present!(
             self: close, steps, send, send_hex, expect, within, method, path, host, status, verify, sni, days,
-            send_proxy, ssl, ca_file, verifyhost,
+            send_proxy, ssl, ca_file, verifyhost, secret, secret_value,
         )
     }
 
@@ -604,6 +623,8 @@ fn parse_http(checker: &mut Checker<'_>, raw: &RawCheck, tls: bool) -> HttpCheck
     let host = parse_server_name(checker, "host", raw.host.as_ref());
     let sni = parse_server_name(checker, "sni", raw.sni.as_ref());
     let status = raw.status.as_ref().map(|s| parse_statuses(checker, s));
+    let mut path = text(&raw.path).unwrap_or(default.path);
+    let secret = parse_secret(checker, raw, &mut path);
     HttpCheck {
         port: parse_port(checker, name, port),
         tls: tls.then(|| HttpsCheck {
@@ -611,11 +632,39 @@ fn parse_http(checker: &mut Checker<'_>, raw: &RawCheck, tls: bool) -> HttpCheck
             sni,
         }),
         method: text(&raw.method).unwrap_or(default.method),
-        path: text(&raw.path).unwrap_or(default.path),
+        path,
+        secret,
         host,
         status: status.unwrap_or(default.status),
         expect: parse_pattern(checker, raw.expect.as_ref()),
     }
+}
+
+/// Returns the name of the secret that `path` needs. A `secret_value` is written into the path: a
+/// cluster extracts it before it parses the file, so only tools without a cluster get here.
+fn parse_secret(checker: &mut Checker<'_>, raw: &RawCheck, path: &mut String) -> Option<String> {
+    let name = parse_secret_name(checker, &key("secret"), raw.secret.as_ref());
+    if let Some(value) = &raw.secret_value {
+        let at = value.span().start;
+        if name.is_some() {
+            let found = "both `secret` and `secret_value`";
+            checker.problem(at, &key("secret_value"), found, "keep one of them");
+        } else if !is_secret_value(value.get_ref()) {
+            let remedy = "write the value as it appears in a URL, without spaces";
+            checker.problem(at, &key("secret_value"), "an invalid value", remedy);
+        }
+        *path = path.replace(PLACEHOLDER, value.get_ref());
+        return None;
+    }
+    if !path.contains(PLACEHOLDER) {
+        return None;
+    }
+    if name.is_none() {
+        let at = raw.path.as_ref().map_or(0, |path| path.span().start);
+        let remedy = "add `secret = \"NAME\"`, and store its value with `ha-cli secret set NAME`";
+        checker.problem(at, &key("path"), "{secret} without a secret", remedy);
+    }
+    name
 }
 
 pub(super) fn parse_server_name(

@@ -101,7 +101,7 @@ pub(crate) fn parse(checker: &mut Checker<'_>, raw: &RawNotify) -> Option<Notify
 }
 
 /// The problem omits the name, which may be the secret's value by mistake.
-fn parse_secret_name(
+pub(super) fn parse_secret_name(
     checker: &mut Checker<'_>,
     key: &str,
     found: Option<&Spanned<String>>,

@@ -33,6 +33,7 @@ fn each_kind_is_parsed_and_round_trips_through_its_record() {
         ..HttpCheck::default()
     };
     let https = HttpCheck {
+        secret: None,
         port: Some(8443),
         tls: Some(HttpsCheck {
             verify: true,

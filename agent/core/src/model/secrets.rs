@@ -3,7 +3,37 @@
 
 use super::check::CheckKind;
 use super::{Check, ClusterConfig, Destination, NotifyChannel};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Stands for the value of a secret in the path of a check.
+pub const PLACEHOLDER: &str = "{secret}";
+
+impl ClusterConfig {
+    /// The names of the secrets that health checks send, each with the object that has the check.
+    pub fn check_secrets(&self) -> BTreeSet<(&str, String)> {
+        let mut checks = Vec::new();
+        for vip in &self.virtual_ips {
+            checks.push(("virtual_ip", &vip.name, &vip.floating.check));
+        }
+        for backend in &self.backends {
+            checks.push(("backend", &backend.name, &backend.check));
+            for server in &backend.servers {
+                checks.push(("backend", &backend.name, &server.check));
+            }
+        }
+        let mut found = BTreeSet::new();
+        for (table, name, check) in checks {
+            for kind in check.iter().flat_map(|check| check.kind.leaves()) {
+                if let CheckKind::Http(http) = kind.plain()
+                    && let Some(secret) = &http.secret
+                {
+                    found.insert((secret.as_str(), format!("{table} {name}")));
+                }
+            }
+        }
+        found
+    }
+}
 
 /// Replaces what follows the host of a URL, and drops its user and password.
 pub fn without_credentials(url: &str, mask: impl FnOnce() -> String) -> String {

@@ -105,6 +105,14 @@ pub enum Command {
         expect: u64,
         change: Box<Retiming>,
     },
+    /// Like `Configure`, or with a `change` like `Retime`, for a text that was derived from the
+    /// active one instead of a file.
+    Edit {
+        config: ClusterConfig,
+        text: String,
+        expect: Option<u64>,
+        change: Option<Box<Retiming>>,
+    },
     /// The members in `done` have finished this step of a timing change.
     EndTimingPhase {
         step: u64,

@@ -1,6 +1,6 @@
 //! Applies configurations and rollbacks, and assigns server ids.
 
-use super::{ConfigVersion, Facts, HISTORY_MAX};
+use super::{ConfigVersion, EditBase, Facts, HISTORY_MAX};
 use crate::base::id::ServerId;
 use crate::base::time::Timestamp;
 use crate::base::version::RecordVersion;
@@ -21,6 +21,8 @@ impl Facts {
         by: &str,
     ) -> CommandResult {
         self.check_version(expect)?;
+        // A file that changes nothing has adopted the edits.
+        self.edit_base = None;
         // The API proposes the stored text for a file that changes no setting.
         let has_new_text = self.active_version >= RecordVersion(5)
             && self.history.back().is_some_and(|last| last.text != text);
@@ -41,6 +43,7 @@ impl Facts {
     ) -> CommandResult {
         self.check_version(Some(expect))?;
         check_kinds(config, self.members.values())?;
+        self.edit_base = None;
         self.begin_timing_change(change);
         self.install_config(
             Arc::new(config.clone()),
@@ -49,6 +52,27 @@ impl Facts {
             at,
             by,
         )
+    }
+
+    pub(super) fn edit(
+        &mut self,
+        (config, text): (&ClusterConfig, &str),
+        expect: Option<u64>,
+        change: Option<&Retiming>,
+        at: Timestamp,
+        by: &str,
+    ) -> CommandResult {
+        let active = self.config_version;
+        let base = self.edit_base.take().unwrap_or_else(|| EditBase {
+            version: active,
+            config: self.written().clone(),
+        });
+        let outcome = match change {
+            Some(change) => self.retime((config, text), expect.unwrap_or(active), *change, at, by),
+            None => self.configure(config, text, expect, at, by),
+        };
+        self.edit_base = (base.version < self.config_version).then_some(base);
+        outcome
     }
 
     pub(super) fn rollback(

@@ -26,6 +26,13 @@ pub struct ConfigVersion {
     pub retiming: Option<Retiming>,
 }
 
+/// The configuration before the first edit since a file was last applied. It outlasts the history.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EditBase {
+    pub version: u64,
+    pub config: Arc<ClusterConfig>,
+}
+
 /// The administrative state of a server or node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct AdminRecord {

@@ -126,6 +126,7 @@ enums! {
         [7] 129 => RecordWorkingPorts(ports: BackendPorts),
         [7] 130 => RecordCutJobs(jobs: Vec<CutJob>),
         [7] 131 => RecordFaults(reports: Vec<Fault>),
+        [7] 140 => Edit { config: ClusterConfig, text: String, expect: Option<u64>, change: Option<Box<Retiming>> },
     }
     RestartStep { 0 => Began, 1 => Booted, 2 => Overdue, 3 => Returned }
     HookCommand {

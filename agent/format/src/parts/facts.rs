@@ -29,10 +29,10 @@ use ha_core::state::timing::{Retiming, TimingChange};
 use ha_core::state::trust::TrustState;
 use ha_core::state::working_ports::BackendPorts;
 use ha_core::state::{
-    AdminRecord, AdminSequence, ClusterState, ConfigVersion, DnsRecord, Erasure, Erasures, Facts,
-    FormerMember, HealthRecord, MaintenanceLock, MaintenancePlan, OverrideRecord, OwnerRecord,
-    PinRecord, PlanStep, PlannedMaintenance, Recovery, ServerIndex, ServerOverrides, SurvivorPhase,
-    Weight, WeightRecord,
+    AdminRecord, AdminSequence, ClusterState, ConfigVersion, DnsRecord, EditBase, Erasure,
+    Erasures, Facts, FormerMember, HealthRecord, MaintenanceLock, MaintenancePlan, OverrideRecord,
+    OwnerRecord, PinRecord, PlanStep, PlannedMaintenance, Recovery, ServerIndex, ServerOverrides,
+    SurvivorPhase, Weight, WeightRecord,
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{IpAddr, SocketAddr};
@@ -90,8 +90,11 @@ structs! {
         [7] working_ports: Arc<BackendPorts>,
         [7] cut_jobs: Arc<CutJobs>,
         [7] faults: Arc<Faults>,
+        [7] has_older_backup: bool,
+        [7] edit_base: Option<EditBase>,
         server_index: ServerIndex,
     }
+    EditBase { version: u64, config: Arc<ClusterConfig> }
     Restart { since: Timestamp, is_shutting_down: bool, is_overdue: bool }
     NodeLabels { labels: BTreeSet<String>, facts: BTreeMap<String, String> }
     HookTurn { turn: u64, node: NodeId, since: Timestamp, ended: Option<Timestamp>, failed: String, again: bool }

@@ -1,9 +1,10 @@
 //! Compares the `http` check with HAProxy on unusual responses, and the PROXY headers of checks.
 
 use super::peers::Peer;
-use super::{LOCALHOST, WITHIN, closed, found};
+use super::{LOCALHOST, WITHIN, closed, found, found_on};
 use ha_core::model::SendProxy;
 use ha_core::model::check::{CheckKind, ConnectOptions, HttpCheck};
+use ha_health_check::CheckContext;
 use std::fmt::Write as _;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -209,4 +210,36 @@ async fn an_agent_line_may_be_long_and_end_with_a_carriage_return() {
     });
     let result = found(&CheckKind::Agent { port }, port, WITHIN).await;
     assert!(result.text.ends_with(" 50%"), "{result}");
+}
+
+#[tokio::test]
+async fn a_check_sends_the_value_of_its_secret() {
+    let listener = TcpListener::bind((LOCALHOST, 0)).await.unwrap();
+    let port = listener.local_addr().unwrap().port();
+    tokio::spawn(async move {
+        while let Ok((mut stream, _)) = listener.accept().await {
+            let mut request = [0; 1024];
+            let _ = stream.read(&mut request).await;
+            if request.starts_with(b"GET /?key=right HTTP/1.1") {
+                let _ = stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await;
+            }
+        }
+    });
+    let kind = CheckKind::Http(HttpCheck {
+        path: "/?key={secret}".to_owned(),
+        secret: Some("k".to_owned()),
+        ..HttpCheck::default()
+    });
+    for (value, status) in [
+        (Ok("right"), "L7OK"),
+        (Ok("wrong"), "L7RSP"),
+        (Ok("right HTTP/1.1"), "SOCKERR"),
+        (Err("not set"), "SOCKERR"),
+    ] {
+        let context = CheckContext::default();
+        let read = move |_: &str| value.map(str::to_owned).map_err(str::to_owned);
+        context.read_secrets_with(Box::new(read));
+        let result = found_on(&kind, port, WITHIN, context).await;
+        assert_eq!(result.status.word(), status, "{value:?}");
+    }
 }

@@ -292,6 +292,11 @@ fn exchange(steps: &[ExchangeStep], notes: &mut Vec<String>) -> Dialogue {
 
 /// Like the agent, sends HTTP/1.1 with a `Host` header.
 fn http(check: &HttpCheck, to: Option<IpAddr>, notes: &mut Vec<String>) -> Dialogue {
+    if let Some(name) = &check.secret {
+        notes.push(format!(
+            "HAProxy cannot read secret {name}: write its value in place of {{secret}} in `option httpchk`"
+        ));
+    }
     let mut rules = Lines::default();
     rules.line(format!(
         "option httpchk {} {}",

@@ -53,7 +53,7 @@ pub(super) async fn set_user(
 }
 
 /// Reads and checks the first line of the file or of standard input, or prompts on a terminal.
-fn read(name: &str, file: Option<&Path>) -> Result<String, Failure> {
+pub(super) fn read(name: &str, file: Option<&Path>) -> Result<String, Failure> {
     let text = match file.filter(|path| *path != Path::new("-")) {
         Some(path) => {
             let read = File::open(path)

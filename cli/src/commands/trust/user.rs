@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ha_core::base::units::ago;
-use ha_proto::control::{RenewReply, SetUserRequest};
+use ha_proto::control::{AddUserRequest, RenewReply, SetUserRequest};
 use ha_trust::authority::{request, request_for};
 use serde_json::json;
 
 use super::new_file::NewFile;
-use super::password::set_user;
+use super::password::{self, set_user};
 use super::{print_message, with_hint};
 use crate::args::UserCommand;
 use crate::clock;
@@ -20,6 +20,9 @@ use crate::context::Context as ContextFile;
 use crate::exit::{Exit, Failure};
 use crate::output::note;
 use crate::table::Table;
+
+/// The cluster stores a read-only password with a fast hash, which only a long one withstands.
+const READER_PASSWORD_MIN: usize = 32;
 
 pub(in crate::commands) async fn run(
     ctx: &mut Context,
@@ -31,6 +34,7 @@ pub(in crate::commands) async fn run(
             role,
             history,
             web: true,
+            replace,
             source,
             ..
         } => {
@@ -39,6 +43,7 @@ pub(in crate::commands) async fn run(
                 role,
                 journal: Some(history),
                 create: true,
+                replace,
                 ..Default::default()
             };
             set_user(ctx, request, Some(source)).await?;
@@ -47,17 +52,35 @@ pub(in crate::commands) async fn run(
             name,
             role,
             password: true,
+            replace,
+            source,
             ..
-        } => add_reader(ctx, &name, &role).await?,
+        } => {
+            let user = AddUserRequest {
+                name,
+                role,
+                replace,
+                ..Default::default()
+            };
+            add_reader(ctx, user, source.password_file.as_deref()).await?;
+        }
         UserCommand::Add {
             name,
             role,
             history,
             file,
+            replace,
             ..
         } => {
             let path = file.unwrap_or_else(|| PathBuf::from(format!("{name}.json")));
-            add(ctx, &name, (&role, history), &path).await?;
+            let user = AddUserRequest {
+                name,
+                role,
+                journal: history,
+                replace,
+                ..Default::default()
+            };
+            add(ctx, user, &path).await?;
         }
         UserCommand::Passwd { name, source } => {
             set_user(
@@ -99,19 +122,26 @@ pub(in crate::commands) async fn run(
     Ok(Exit::Done)
 }
 
-async fn add(
-    ctx: &mut Context,
-    name: &str,
-    (role, history): (&str, bool),
-    path: &Path,
-) -> Result<(), Failure> {
-    // Create the file first: adding the user invalidates any earlier credentials of that name.
-    let file = NewFile::create(path)?;
-    let (key, asked) = request().map_err(Failure::unexpected)?;
-    let issued = ctx
-        .cluster
-        .add_user(name.to_owned(), role.to_owned(), history, asked)
-        .await?;
+async fn add(ctx: &mut Context, user: AddUserRequest, path: &Path) -> Result<(), Failure> {
+    let AddUserRequest {
+        name,
+        role,
+        journal,
+        ..
+    } = &user;
+    // Create the file first: replacing a user invalidates the earlier credentials.
+    let file = NewFile::create(path).map_err(|mut failure| {
+        if path.exists() && !user.replace {
+            failure.remedy += "; if the user exists, also add --replace";
+        }
+        failure
+    })?;
+    let (key, request) = request().map_err(Failure::unexpected)?;
+    let body = AddUserRequest {
+        request,
+        ..user.clone()
+    };
+    let issued = ctx.cluster.add_user(body).await?;
     context_file(issued, key.serialize_der()).save(path)?;
     file.keep();
     if ctx.out.is_json() {
@@ -119,7 +149,7 @@ async fn add(
             .out
             .json(&json!({ "name": name, "role": role, "file": path }));
     }
-    let also = if history {
+    let also = if *journal {
         " and access to the connection history"
     } else {
         ""
@@ -132,14 +162,32 @@ async fn add(
 }
 
 /// Only the digest of the password leaves this machine.
-async fn add_reader(ctx: &mut Context, name: &str, role: &str) -> Result<(), Failure> {
-    let random = ha_trust::random::<24>();
-    let random = random.map_err(Failure::unexpected)?;
-    let password = URL_SAFE_NO_PAD.encode(random);
-    let key = ha_trust::password_key(&password).0.to_vec();
-    ctx.cluster
-        .add_reader(name.to_owned(), role.to_owned(), key)
-        .await?;
+async fn add_reader(
+    ctx: &mut Context,
+    user: AddUserRequest,
+    file: Option<&Path>,
+) -> Result<(), Failure> {
+    let AddUserRequest { name, role, .. } = &user;
+    let password = match file {
+        Some(file) => password::read(name, Some(file))?,
+        None => URL_SAFE_NO_PAD.encode(ha_trust::random::<24>().map_err(Failure::unexpected)?),
+    };
+    if password.chars().count() < READER_PASSWORD_MIN {
+        return Err(Failure::usage(format!(
+            "the password is too short: a read-only password needs {READER_PASSWORD_MIN} random characters"
+        )));
+    }
+    let body = AddUserRequest {
+        password: ha_trust::password_key(&password).0.to_vec(),
+        ..user.clone()
+    };
+    ctx.cluster.add_user(body).await?;
+    if file.is_some() {
+        return print_message(
+            ctx,
+            format!("{name} can read statistics over HTTP with this password"),
+        );
+    }
     if ctx.out.is_json() {
         let made = json!({ "name": name, "role": role, "password": password });
         return ctx.out.json(&made);

@@ -167,7 +167,7 @@ fn parse_webhook_headers(checker: &mut Checker<'_>, raw: &RawNotify) -> BTreeMap
             ("an invalid value", &value_remedy)
         } else if is_credential && !has_secret {
             (
-                "a credential that every viewer of the configuration could read",
+                "a credential that every node would store as plain text",
                 "write {secret} in its place, add `secret = \"NAME\"`, and store it with `ha-cli secret set NAME`",
             )
         } else if has_secret && raw.secret.is_none() {
@@ -312,7 +312,7 @@ mod tests {
             ([HOOK, "headers.Content-Length = \"1\"", ""], "controls"),
             ([HOOK, "headers = { a = \"1\", A = \"2\" }", ""], "twice"),
             ([HOOK, &many, ""], "at most 16"),
-            ([HOOK, "headers.X-Api-Key = \"t0ken\"", ""], "every viewer"),
+            ([HOOK, "headers.X-Api-Key = \"t0ken\"", ""], "plain text"),
             ([HOOK, "headers.A = \"{secret}\"", ""], "without a secret"),
             ([HOOK, "proxy = \"p:3128\"", ""], "http://HOST:PORT"),
             ([HOOK, "proxy = \"http://u:t0ken@p:80\"", ""], "password"),

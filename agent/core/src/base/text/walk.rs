@@ -57,7 +57,7 @@ impl TextValidator {
     fn validate(self, text: &str) -> Result<(), InvalidText> {
         let why = match (self.within, self.field) {
             ("ApplyRequest", "text") => None,
-            ("Configure" | "Retime", "text") => {
+            ("Configure" | "Retime" | "Edit", "text") => {
                 let wrong = |c: &char| is_control(*c) && !matches!(c, '\n' | '\r' | '\t');
                 let found = text.chars().find(wrong);
                 found.map(|c| format!("has the control character U+{:04X}", u32::from(c)))

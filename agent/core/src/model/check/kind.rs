@@ -91,6 +91,9 @@ pub struct HttpCheck {
     pub status: Vec<(u16, u16)>,
     /// The pattern that the start of the body must match.
     pub expect: Option<String>,
+    /// The name of the secret whose value replaces `{secret}` in the path.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub secret: Option<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -111,6 +114,7 @@ impl Default for HttpCheck {
             host: None,
             status: vec![(200, 399)],
             expect: None,
+            secret: None,
         }
     }
 }

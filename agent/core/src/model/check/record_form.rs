@@ -83,6 +83,7 @@ fn http_table(settings: SettingsText, http: &HttpCheck) -> SettingsText {
         .with("host", http.host.as_deref().and_then(some))
         .with("status", Some(Value::List(statuses.collect())))
         .with("expect", http.expect.as_deref().and_then(some))
+        .with("secret", http.secret.as_deref().and_then(some))
         .with("verify", tls.map(|t| Value::Flag(t.verify)))
         .with("sni", tls.and_then(|t| t.sni.as_deref()).and_then(some))
 }
@@ -225,6 +226,7 @@ fn read_http(given: &mut SettingsText, tls: bool) -> Result<HttpCheck, Unsupport
             status
         },
         expect: given.text("expect")?,
+        secret: given.text("secret")?,
     })
 }
 
@@ -330,6 +332,13 @@ mod tests {
                     expect: None,
                 },
                 r#"port = 161, send = "x""#,
+            ),
+            (
+                CheckKind::Http(HttpCheck {
+                    secret: Some("key".to_owned()),
+                    ..HttpCheck::default()
+                }),
+                r#"method = "GET", path = "/", status = [[200, 399]], secret = "key""#,
             ),
             (CheckKind::Icmp, ""),
             (service(), r#"service = "ts""#),

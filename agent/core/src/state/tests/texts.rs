@@ -24,6 +24,7 @@ fn rule(command: &Command) -> Rule {
     match command {
         Command::Configure { .. }
         | Command::Retime { .. }
+        | Command::Edit { .. }
         | Command::SetAdmin { .. }
         | Command::Lock { .. }
         | Command::Unlock { .. }

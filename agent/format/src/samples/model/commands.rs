@@ -353,6 +353,13 @@ pub(in crate::samples) fn commands(at: RecordVersion) -> Vec<(&'static str, Stam
         ));
         let faults = super::outage_history::faults(at);
         commands.push(("record-faults", Command::RecordFaults(faults)));
+        let edit = Command::Edit {
+            config: config(at),
+            text: text("[cluster]\n"),
+            expect: Some(11),
+            change: super::timing::retiming(at).map(Box::new),
+        };
+        commands.push(("edit", edit));
     }
     let stamped = |n: usize, command| StampedCommand {
         at: NOW,

@@ -70,6 +70,10 @@ pub(in crate::samples) fn state(at: RecordVersion) -> ClusterState {
         ),
         config: Arc::new(config(at)),
         config_version: 12,
+        edit_base: (at >= RecordVersion(7)).then(|| ha_core::state::EditBase {
+            version: 9,
+            config: Arc::new(config(at)),
+        }),
         history: Arc::new(
             [ConfigVersion {
                 retiming: super::timing::retiming(at),
@@ -142,6 +146,7 @@ pub(in crate::samples) fn state(at: RecordVersion) -> ClusterState {
         direct: direct::table(at),
         server_index: Default::default(),
         expired_changes: Arc::new(expired_changes),
+        has_older_backup: at >= RecordVersion(7),
     };
     ClusterState {
         clock: NOW,
