@@ -27,6 +27,8 @@ pub enum Exit {
     Invalid = 8,
     /// The agent has no quorum: nothing was changed, and its data may be stale.
     NoMajority = 9,
+    /// `diff --exit-code` has found a difference.
+    Drift = 10,
     /// `status --check`: WARNING.
     Degraded = 101,
     /// `status --check`: CRITICAL.
@@ -52,7 +54,7 @@ impl Exit {
 pub const HELP: &str = "\
 Exit codes:
   0  success
-  1  unexpected error, or a failed check (demo, drill, audit verify, service status, diff)
+  1  unexpected error, or a failed check (demo, drill, audit verify, service status)
   2  usage error: invalid arguments, unreadable file, or no local agent and no --context
   3  incomplete: a drain cut sessions at its deadline, --wait expired, or a drill skipped a step
   4  refused by the cluster, for example draining the last usable server
@@ -61,6 +63,7 @@ Exit codes:
   7  not found: target, client or version
   8  invalid configuration (apply, diff), or one that cannot be fully converted (import)
   9  no quorum, or no answer from the leader: nothing was changed, and any data shown may be stale
+  10 the cluster differs from the file (diff --exit-code)
 `status --check` uses monitoring plugin codes instead: 0 OK, 1 WARNING, 2 CRITICAL, 3 UNKNOWN.";
 
 impl From<Exit> for ExitCode {

@@ -24,7 +24,7 @@ use tokio_stream::wrappers::ReceiverStream;
 /// Bytes per streamed message.
 const CHUNK: usize = 64 << 10;
 /// Poll interval for new events.
-const EVERY: Duration = Duration::from_millis(500);
+pub(crate) const EVERY: Duration = Duration::from_millis(500);
 /// Delay after a disk error.
 const AGAIN: Duration = Duration::from_secs(30);
 

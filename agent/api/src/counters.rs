@@ -3,6 +3,7 @@
 
 pub(crate) mod encoding;
 pub(crate) mod recent;
+pub(crate) mod rejections;
 pub(crate) mod sync;
 
 use crate::context::Context;

@@ -267,7 +267,7 @@ impl JournalService {
         if self.recent_queries.is_known(&query, now) {
             return Ok(());
         }
-        let kind = "journal".to_owned();
+        let kind = ha_core::state::erasures::HISTORY_EVENT.to_owned();
         let (at, note) = (self.cx.env.clock.wall(), Command::Note { kind, text });
         let recorded = self.cx.submit(to, at, &r.by, None, note).await;
         recorded
@@ -357,6 +357,8 @@ impl JournalService {
             move |c: &Controller| facts.erased_everywhere(|id| c.report_of(id).map(|r| r.erased))
         };
         if let Some(up_to) = self.cx.driver.ask(of_all).await.flatten() {
+            // Each node's audit log must first take the erasure's event, which loses its address now.
+            self.cx.env.clock.sleep(crate::audit::EVERY * 2).await;
             // Only the leader has the reports. A failed proposal is repeated on the next call.
             let done = self.cx.propose("", Command::Erased { up_to }).await;
             tracing::debug!(up_to, ?done, "erasure completed on all nodes");

@@ -3,6 +3,7 @@
 use crate::context::Context;
 use crate::error::RequestError;
 use crate::status::spreads;
+use ha_core::base::version::RecordVersion;
 use ha_core::control::controller::Controller;
 use ha_core::control::rebalance::{DEFAULT_IDLE, IDLE_MIN};
 use ha_core::routing::spread::Spread;
@@ -34,6 +35,11 @@ pub(crate) async fn rebalance(
         ));
     }
     let facts = cx.consensus.facts();
+    if r.close_idle && facts.active_version < RecordVersion(7) {
+        return Err(RequestError::failed_precondition(
+            "cannot close idle connections before all nodes are upgraded",
+        ));
+    }
     let table = table_of(&facts, &r.backend)?;
     let overlay = cx.driver.ask(Controller::overlay).await.unwrap_or_default();
     let (known, stick, now) = (
@@ -80,17 +86,22 @@ pub(crate) async fn rebalance(
             .zip(&plans)
             .filter(|(_, plan)| plan.refusal.is_empty())
         {
-            // A repeated command restarts the rebalancing only if it changes the idle time.
-            if running(&plan.table).map_or(plan.moves > 0, |now| {
-                r.idle_ms.is_some() && now.order.idle != idle
-            }) {
-                orders.insert(
-                    plan.table.clone(),
-                    RebalanceOrder {
-                        idle,
-                        servers: spread.servers_in_service(),
-                    },
-                );
+            let before = running(&plan.table).map(|running| &running.order);
+            let order = RebalanceOrder {
+                idle: before
+                    .filter(|_| r.idle_ms.is_none())
+                    .map_or(idle, |order| order.idle),
+                servers: spread.servers_in_service(),
+                closes_idle: r.close_idle,
+            };
+            // A repeated command restarts the rebalancing only if it asks for something else.
+            let is_wanted = before.map_or(plan.moves > 0, |before| {
+                let changes_closing = before.closes_idle != order.closes_idle;
+                before.idle != order.idle
+                    || (changes_closing && (r.close_idle || r.idle_ms.is_some()))
+            });
+            if is_wanted {
+                orders.insert(plan.table.clone(), order);
             }
         }
         if !orders.is_empty() {

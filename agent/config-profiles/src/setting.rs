@@ -5,8 +5,8 @@ use ha_core::base::network::address_and_prefix;
 
 /// The longest path or service name, in bytes.
 const TEXT_MAX: usize = 200;
-/// The shortest GUID or key. That excludes answers such as `y`, `yes` and `none`.
-const IDENTIFIER_MIN: usize = 5;
+/// A user who types one of these has misread the question.
+const CONFIRMATIONS: [&str; 5] = ["y", "n", "yes", "no", "none"];
 
 /// The type of a value. No valid value can escape from a quoted TOML string.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,7 +17,7 @@ pub enum SettingKind {
     Name,
     /// A comma-separated list of distinct names.
     Names,
-    /// A `Name` of at least 5 characters. Paragon lets its administrator choose a GUID, so it need
+    /// A `Name` other than a yes or no. Paragon lets its administrator choose a GUID, so it need
     /// not be a UUID.
     Guid,
     /// An absolute path of Linux or Windows, for a literal TOML string.
@@ -119,11 +119,11 @@ impl Setting {
             ),
             SettingKind::Key => (
                 is_identifier(value),
-                "a key of at least 5 letters (A-Z, a-z) and digits",
+                "a key of letters (A-Z, a-z) and digits",
             ),
             SettingKind::Guid => (
                 is_identifier(value),
-                "a GUID of at least 5 letters (A-Z, a-z), digits and `-`, without braces",
+                "a GUID of letters (A-Z, a-z), digits and `-`, without braces",
             ),
             SettingKind::Path => (
                 is_text(value) && is_absolute(value),
@@ -209,7 +209,7 @@ fn is_name(text: &str) -> bool {
 }
 
 fn is_identifier(text: &str) -> bool {
-    is_name(text) && text.len() >= IDENTIFIER_MIN
+    is_name(text) && !CONFIRMATIONS.contains(&text.to_lowercase().as_str())
 }
 
 /// `std::path` knows only the paths of the platform that it runs on.

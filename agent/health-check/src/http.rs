@@ -48,7 +48,7 @@ async fn path_with_secret(
             return Ok(check.path.replace(PLACEHOLDER, &value));
         }
         Ok(_) => format!("secret {name} has a space or a character that a URL cannot contain"),
-        Err(why) => why,
+        Err(result) => return Err(result),
     };
     Err(CheckResult::of(CheckStatus::SockErr).with_text(&why))
 }

@@ -53,7 +53,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Returns the value of a secret by its name, or a message for the user.
-pub type SecretReader = Box<dyn Fn(&str) -> Result<String, String> + Send + Sync>;
+pub type SecretReader = Box<dyn Fn(&str) -> Result<String, CheckResult> + Send + Sync>;
 
 /// The local resources of checks: actions, services, trusted certificates and secrets.
 #[derive(Default)]

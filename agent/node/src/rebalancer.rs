@@ -144,7 +144,17 @@ impl Rebalancer {
             let mut busy = self.binder.take_arrivals()?;
             let passed = consensus.carry_over().next_owner.passed();
             busy.extend(passed.values().filter_map(|c| Some(c.session?.client.ip())));
+            let mut idle = Vec::new();
+            if facts
+                .running_rebalancings()
+                .any(|(_, r)| r.order.closes_idle)
+            {
+                let review = consensus.review_sessions(|all, _, now| all.of_idle_clients(now));
+                idle = review.await.unwrap_or_default();
+                idle.retain(|session| !busy.contains(&session.connection.client.ip()));
+            }
             let stick = consensus.sticky_sessions();
+            let machine = consensus.machine();
             let (sender, decided) = oneshot::channel();
             let (open, clock, known) = (open.clone(), env.clock.clone(), facts.clone());
             env.tasks.spawn_blocking(Box::new(move || {
@@ -155,9 +165,13 @@ impl Rebalancer {
                     overlay: &overlay,
                     stick: &stick,
                     busy: &busy,
+                    idle: &idle,
                     now,
                     wall,
                 });
+                if let Some((machine, _)) = machine.filter(|_| !decisions.closing.is_empty()) {
+                    machine.close_idle(&decisions.closing);
+                }
                 sender
                     .send((planner, overlay, decisions, round_pause(stick.len())))
                     .ok();

@@ -56,6 +56,7 @@ pub async fn create(
     config: &AgentConfig,
     mut cluster: ClusterFile,
     mut text: String,
+    file: Option<String>,
     id: Option<NodeId>,
 ) -> Result<Identity, BootstrapError> {
     if config.role == Role::Witness {
@@ -67,6 +68,7 @@ pub async fn create(
     if !secrets.is_empty() {
         cluster = ha_config::parse_cluster(FILE, &text)?;
     }
+    let configure = configure(&cluster, text, file, &seal)?;
     claim(config)?;
     let me = id.unwrap_or_else(new_id);
     let settings = cluster.initial_timing();
@@ -92,15 +94,47 @@ pub async fn create(
         Command::Trust(create_authority),
         Command::AddMember(member(config, me)),
     ];
-    let configure = Command::Configure {
-        config: cluster.config,
-        text,
-        expect: None,
-    };
-    let commands = commands.into_iter().chain(secrets).chain([configure]);
+    let commands = commands.into_iter().chain(secrets).chain(configure);
     let identity = write_cluster(&staged, identity, commands, "init", None).await?;
     staging::commit(&config.data_dir, wall_now())?;
     Ok(identity)
+}
+
+/// What setup has added to the user's `file` is an edit, so that `ha-cli apply` of that file does not
+/// silently remove it.
+fn configure(
+    cluster: &ClusterFile,
+    text: String,
+    file: Option<String>,
+    seal: &SealKey,
+) -> Result<Vec<Command>, BootstrapError> {
+    let config = cluster.config.clone();
+    let expect = None;
+    if let Some(mut file) = file {
+        store_secrets(&mut file, seal)?;
+        let original = ha_config::parse_cluster(FILE, &file)?.config;
+        if original != config {
+            let first = Command::Configure {
+                config: original,
+                text: file,
+                expect,
+            };
+            return Ok(vec![
+                first,
+                Command::Edit {
+                    config,
+                    text,
+                    expect,
+                    change: None,
+                },
+            ]);
+        }
+    }
+    Ok(vec![Command::Configure {
+        config,
+        text,
+        expect,
+    }])
 }
 
 /// Takes the values of secrets out of `text`, and returns the commands that store them.

@@ -222,7 +222,7 @@ mod tests {
         );
         let config = AgentConfig::parse("agent.toml", &agent).unwrap();
         let cluster = parse_cluster("cluster.toml", CLUSTER).unwrap();
-        create(&config, cluster, CLUSTER.to_owned(), None)
+        create(&config, cluster, CLUSTER.to_owned(), None, None)
             .await
             .unwrap();
         let mut node = StoppedNode::open(&config).unwrap();

@@ -154,6 +154,7 @@ pub async fn run(options: Options, json: bool) -> Result<Report, SetupError> {
         request: &request,
         node: &node,
         layout: &layout,
+        cluster_file: options.cluster.as_deref(),
         skip_preflight: options.skip_preflight,
         disables_rsc: !machine.rsc_adapters.is_empty(),
     };

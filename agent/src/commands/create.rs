@@ -87,7 +87,7 @@ pub(super) async fn init(
     if !ha_config::states_quorum_policy(&text) && output != Output::Json {
         eprintln!("{DEFAULT_POLICY}");
     }
-    let identity = ha_setup_bootstrap::create(&agent, parsed, text, id).await?;
+    let identity = ha_setup_bootstrap::create(&agent, parsed, text, None, id).await?;
     let message = format!(
         "created cluster {}; this node is {} ({})\nnext: {}",
         identity.cluster_id,

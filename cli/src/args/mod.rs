@@ -127,7 +127,7 @@ pub enum Command {
     /// Spread sticky devices evenly over the servers again, for example after patching
     ///
     /// Shows a plan, and moves as few devices as possible. A device moves only while it is idle, and
-    /// no connection is reset. The cluster continues until the spread is even, for at most one day,
+    /// no job is cut. The cluster continues until the spread is even, for at most one day,
     /// and stops if a server fails or is taken out.
     #[command(after_help = examples!(
         "ha-cli rebalance",
@@ -313,7 +313,7 @@ pub enum Command {
     Diff {
         /// The new cluster.toml (`-` for standard input)
         file: PathBuf,
-        /// Exit with 1 if the file differs from the active configuration
+        /// Exit with 10 if the file differs from the active configuration
         #[arg(long)]
         exit_code: bool,
     },

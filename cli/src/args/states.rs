@@ -133,6 +133,9 @@ pub struct RebalanceArgs {
     /// Move a device only after it has had no open connection for this long [default: 5m]
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub idle: Option<Duration>,
+    /// Also move devices whose connections stay open but idle, and close those connections
+    #[arg(long, conflicts_with = "cancel")]
+    pub close_idle: bool,
     /// Show progress until the spread is even, for at most LIMIT (30m if omitted)
     #[arg(long, value_name = "LIMIT", num_args = 0..=1, require_equals = true,
           default_missing_value = "30m", value_parser = parse_duration)]

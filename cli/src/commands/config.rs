@@ -50,8 +50,13 @@ pub(super) async fn apply(
         .cluster
         .diff_file(text.clone(), name.clone(), expect)
         .await?;
-    if !planned.reply.problems.is_empty() || planned.reply.changes.is_empty() {
+    if !planned.reply.problems.is_empty() {
         return report(ctx, &planned);
+    }
+    // The cluster must learn that the file has adopted the edits.
+    if planned.reply.changes.is_empty() {
+        let applied = ctx.cluster.apply_file(text, name, expect, false).await?;
+        return report(ctx, &applied);
     }
     print_changes(ctx, &planned)?;
     let undoes = !planned.reply.undone.is_empty();
@@ -70,7 +75,7 @@ pub(super) async fn diff(ctx: &mut Context, file: &Path, exit_code: bool) -> Res
     let planned = ctx.cluster.diff_file(text, name, 0).await?;
     let exit = report(ctx, &planned)?;
     if exit_code && !planned.reply.changes.is_empty() {
-        return Ok(Exit::Unexpected);
+        return Ok(Exit::Drift);
     }
     Ok(exit)
 }

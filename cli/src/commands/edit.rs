@@ -192,6 +192,10 @@ async fn run(
 ) -> Result<Exit, Failure> {
     let status = ctx.cluster.status().await?;
     let active = stored(ctx, status.config_version).await?;
+    if ha_config::refuse_masked("", &active.text).is_err() {
+        let why = "only an admin can preview an edit, because the configuration has credentials";
+        return Err(Failure::new(Exit::Refused, why));
+    }
     let members = Members::new(
         status.nodes.into_iter().map(|n| (n.name, n.role)),
         status

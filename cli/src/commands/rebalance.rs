@@ -20,6 +20,7 @@ pub(super) async fn run(ctx: &mut Context, args: RebalanceArgs) -> Result<Exit, 
         backend: args.backend.unwrap_or_default(),
         idle_ms: args.idle.map(millis),
         cancel: args.cancel,
+        close_idle: args.close_idle,
         ..RebalanceRequest::default()
     };
     if args.cancel {
@@ -42,7 +43,13 @@ pub(super) async fn run(ctx: &mut Context, args: RebalanceArgs) -> Result<Exit, 
     spreads
         .iter()
         .try_for_each(|spread| show(ctx, &ctx.names.in_spread(spread).summary(), spread))?;
-    let changes = |s: &&Spread| s.can_improve() || (s.is_running() && args.idle.is_some());
+    let has_options = args.idle.is_some() || args.close_idle;
+    let changes = |s: &&Spread| s.can_improve() || (s.is_running() && has_options);
+    let without = if args.close_idle {
+        "without activity, and close its idle connections"
+    } else {
+        "without a connection"
+    };
     let moves: u64 = spreads.iter().filter(changes).map(|s| s.moves).sum();
     if spreads.iter().any(|s| changes(&s)) && !args.dry_run {
         let (devices, idle) = (
@@ -52,14 +59,19 @@ pub(super) async fn run(ctx: &mut Context, args: RebalanceArgs) -> Result<Exit, 
         confirm::require(
             ctx,
             args.yes.yes,
-            &format!("Move {devices}, each after {idle} without a connection?"),
+            &format!("Move {devices}, each after {idle} {without}?"),
         )
         .await?;
         spreads = ctx.cluster.rebalance(request).await?;
+        let activity = if args.close_idle {
+            "activity"
+        } else {
+            "a connection"
+        };
         say(
             ctx,
             &format!(
-                "rebalancing: a device moves after {idle} without a connection; `ha-cli status` shows the progress"
+                "rebalancing: a device moves after {idle} without {activity}; `ha-cli status` shows the progress"
             ),
         )?;
     }
@@ -141,16 +153,22 @@ fn advice(spreads: &[Spread]) -> String {
         }
         if latest.suggested_idle_ms > 0 {
             let (backend, seconds) = (spread.backend(), latest.suggested_idle_ms / 1000);
-            steps.push(format!("`ha-cli rebalance {backend} --idle {seconds}s` would move the devices that pause, so run it when nobody is signed in at them"));
+            let close = if latest.close_idle {
+                " --close-idle"
+            } else {
+                ""
+            };
+            steps.push(format!("`ha-cli rebalance {backend} --idle {seconds}s{close}` would move the devices that pause, so run it when nobody is signed in at them"));
         }
     }
     let mut remaining = spreads
         .iter()
         .flat_map(|s| &s.rebalancing)
+        .filter(|r| !r.close_idle)
         .flat_map(|r| &r.remaining);
     if remaining.any(|c| c.longest_idle_ms < millis(IDLE_MIN)) {
         steps.push(
-            "no --idle moves a device that is always connected: switch it off for the idle time"
+            "no --idle moves a device that is always connected: add --close-idle to close its idle connections"
                 .to_owned(),
         );
     }

@@ -82,7 +82,7 @@ fn apply_without_confirmation_or_file_is_a_usage_error() {
 fn diff_reports_drift_by_its_exit_code_on_request() {
     let mock = Mock::new();
     let file = file_with("[cluster]\n");
-    for (changes, code) in [(vec![], 0), (vec!["- notify on-call".to_owned()], 1)] {
+    for (changes, code) in [(vec![], 0), (vec!["- notify on-call".to_owned()], 10)] {
         mock.state().apply.changes = changes;
         assert_eq!(mock.run(&["diff", &file.path, "--exit-code"]).code, code);
         assert_eq!(mock.run(&["diff", &file.path]).code, 0);

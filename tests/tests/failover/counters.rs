@@ -144,5 +144,7 @@ fn sessions_are_counted_and_found_over_kills_moves_and_restarts() {
     assert_eq!(held.len(), 3);
     let what = cluster.cli(&["events", "--grep", "connection history queried"]);
     let what = what.expect("events");
-    assert!(what.contains(&erased), "who read it is told: {what}");
+    assert!(what.contains("queried"), "who read it is told: {what}");
+    let audit = cluster.cli(&["audit", "show"]).expect("the audit log");
+    assert!(audit.contains(&erased), "{audit}");
 }

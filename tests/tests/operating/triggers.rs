@@ -24,7 +24,7 @@ const TABLES: &str = "\
     CREATE TABLE Servers (ServerId int PRIMARY KEY, ServerName text);\
     CREATE TABLE UserPrintActivity (ActivityId int PRIMARY KEY, UserName text, ServerId int);\
     CREATE TABLE HaForgotten (Incident text, ActivityId int, UserName text, ServerId int);\
-    INSERT INTO Servers VALUES (1, 'server-1'), (2, 'server-2'), (3, 'server-3'), (30, 'server-30');\
+    INSERT INTO Servers VALUES (1, 'node-1'), (2, 'node-2'), (3, 'node-3'), (30, 'node-30');\
     INSERT INTO UserPrintActivity VALUES (1, 'eve', 1), (2, 'eve', 3), (3, 'bob', 3), (4, 'bob', 30);";
 
 fn statements() -> Vec<String> {
@@ -92,7 +92,7 @@ fn a_failed_collectors_jobs_are_removed_once_and_restored() {
         for (name, sql) in [("forget", &forget), ("remember", &remember)] {
             std::fs::write(dir.join(format!("{name}.sql")), sql).expect("statements");
             let command = format!(
-                "exec psql -h {} -U postgres -v ON_ERROR_STOP=1 -v server=\"$HA_SERVER\" -v incident=\"$HA_INCIDENT\" -f {}/{name}.sql",
+                "exec psql -h {} -U postgres -v ON_ERROR_STOP=1 -v server=\"$HA_NODE\" -v incident=\"$HA_INCIDENT\" -f {}/{name}.sql",
                 db.at,
                 dir.display()
             );
@@ -103,12 +103,7 @@ fn a_failed_collectors_jobs_are_removed_once_and_restored() {
     cluster.init_three();
     cluster.wait_for_all_serving();
     let sites: BTreeMap<String, SocketAddr> = (1..=3)
-        .map(|n| {
-            (
-                format!("server-{n}"),
-                (cluster.machine(n).ip(), 5022).into(),
-            )
-        })
+        .map(|n| (format!("node-{n}"), (cluster.machine(n).ip(), 5022).into()))
         .collect();
     wait::until("somebody who could run it", SOON, || {
         let shown = cluster.cli_json(&["actions", "preview", "dead"])?;
@@ -156,7 +151,7 @@ fn a_failed_collectors_jobs_are_removed_once_and_restored() {
     assert_eq!(answered, 1);
     ha_tests::assert_timing!(Latency, took < Duration::from_secs(1), "{took:?}");
     let jobs = "SELECT ActivityId FROM UserPrintActivity ORDER BY 1";
-    assert_eq!(first(&cluster, jobs), "1\n4\n", "server-30 is another one");
+    assert_eq!(first(&cluster, jobs), "1\n4\n", "node-30 is another one");
     let events = cluster
         .cli(&["events", "--grep", "forget on node-"])
         .expect("events");

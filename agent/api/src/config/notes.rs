@@ -244,7 +244,15 @@ fn secret_notes(facts: &Facts, new: &ClusterConfig) -> Vec<String> {
             .map(move |secret| (format!("notification channel {}", n.name), secret))
     });
     let named = named.chain(new.backup.iter().map(|b| ("backup".to_owned(), &b.secret)));
-    let missing = named.filter(|(_, secret)| !facts.trust.secrets.contains_key(*secret));
+    let named = named.map(|(user, secret)| (user, secret.as_str()));
+    // A new one is a problem, or comes with the file.
+    let active = facts.written().check_secrets();
+    let of_checks = Vec::from_iter(new.check_secrets().intersection(&active).cloned());
+    let of_checks = of_checks
+        .into_iter()
+        .map(|(secret, user)| (format!("the check of {user}"), secret));
+    let all = named.chain(of_checks);
+    let missing = all.filter(|(_, secret)| !facts.trust.secrets.contains_key(*secret));
     missing
         .map(|(name, secret)| {
             format!("{name}: secret {secret} is not set: run `ha-cli secret set {secret}`")

@@ -162,6 +162,7 @@ pub(crate) fn add_progress(cx: &Context, facts: &Facts, spreads: &mut [pb::Sprea
             idle_ms: millis(record.order.idle),
             remaining: named.collect(),
             early: remaining.is_early,
+            close_idle: record.order.closes_idle,
             suggested_idle_ms: remaining.suggested_idle.map_or(0, millis),
         });
     }

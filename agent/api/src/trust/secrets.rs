@@ -8,6 +8,7 @@ use crate::validate::check_name;
 use ha_core::base::text::is_control;
 use ha_core::base::time::Timestamp;
 use ha_core::model::ClusterConfig;
+use ha_core::model::check::{CheckResult, CheckStatus};
 use ha_core::model::secrets::is_generated;
 use ha_core::state::Facts;
 use ha_core::state::trust::{SECRET_MAX, TrustCommand};
@@ -134,8 +135,16 @@ pub(crate) fn share_with_checks(cx: &Arc<Context>) {
     // The context owns the reader, so a strong reference would keep both for ever.
     let weak = Arc::downgrade(cx);
     cx.actions.read_secrets_with(Box::new(move |name| {
-        let cx = weak.upgrade().ok_or("the agent is stopping")?;
-        open_secret(&cx, name).map(|value| value.as_str().to_owned())
+        // A fault of this node says nothing about the servers.
+        let own_fault = |why: &str| CheckResult::of(CheckStatus::NoSocket).with_text(why);
+        let cx = weak
+            .upgrade()
+            .ok_or_else(|| own_fault("the agent is stopping"))?;
+        require_cluster_key(&cx).map_err(|why| own_fault(&why))?;
+        match open_secret(&cx, name) {
+            Ok(value) => Ok(value.as_str().to_owned()),
+            Err(why) => Err(CheckResult::of(CheckStatus::SockErr).with_text(&why)),
+        }
     }));
 }
 

@@ -146,6 +146,19 @@ impl Emptying {
         self.sessions.values()
     }
 
+    /// The sessions of the clients whose connections are all idle, and all in this node's proxy.
+    pub fn of_idle_clients(&self, now: Instant) -> Vec<OpenSession> {
+        if self.paused_at.is_some() || now < self.recovered_at {
+            return Vec::new();
+        }
+        let all = self.sessions.values().map(|reviewed| reviewed.session);
+        let (mut idle, busy): (Vec<_>, Vec<_>) =
+            all.partition(|s| s.path == Path::Proxy && s.state == SessionState::Idle);
+        let busy = BTreeSet::from_iter(busy.iter().map(|s| s.connection.client.ip()));
+        idle.retain(|session| !busy.contains(&session.connection.client.ip()));
+        idle
+    }
+
     /// The sessions that have not been idle since a wait began.
     pub fn remaining(&self, since: Instant) -> impl Iterator<Item = &Reviewed> {
         let sessions = self.sessions.values();

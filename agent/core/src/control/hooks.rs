@@ -238,12 +238,6 @@ fn turn_limit(hook: &Hook) -> Duration {
     }
 }
 
-/// Whether any hook's turn is running on `node`.
-pub fn has_turn(facts: &Facts, node: NodeId) -> bool {
-    let mut turns = facts.hooks.values();
-    turns.any(|turn| turn.node == node && turn.ended.is_none())
-}
-
 /// The name of a server on `node` that is down.
 fn down_server(facts: &Facts, node: NodeId) -> Option<String> {
     let down = |id| facts.health.get(&id).is_some_and(|h| !h.up);

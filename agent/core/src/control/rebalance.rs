@@ -4,10 +4,14 @@
 //! Only the idle times are lost, and they restart.
 
 pub mod automatic;
+mod connections;
 
 use crate::base::id::ServerId;
 use crate::base::network::mask;
-use crate::base::time::{Instant, Timestamp};
+use crate::base::time::{Instant, Timestamp, outlasting};
+use crate::control::emptying::OpenSession;
+use crate::control::tickle::ClientConnection;
+use crate::routing::jobs::SILENCE_MAX;
 use crate::routing::spread::{Pool, Readiness, Spread};
 use crate::state::Facts;
 use crate::state::command::Command;
@@ -24,6 +28,8 @@ pub const DEFAULT_IDLE: Duration = Duration::from_secs(300);
 pub const IDLE_MIN: Duration = Duration::from_secs(1);
 /// A client that is busy for this long without a pause counts as always connected.
 const PERMANENT_AFTER: Duration = Duration::from_secs(30 * 60);
+/// After a slow round, no session counts as idle for almost this long.
+const CLOSES_FOR: Duration = outlasting(15, &[SILENCE_MAX]);
 /// The moves of one round fit into one Raft log entry.
 const MOVES_MAX: usize = 1000;
 /// The remaining clients that the status names for each table.
@@ -41,6 +47,8 @@ pub struct Round<'a> {
     pub stick: &'a StickTable,
     /// The clients that have an open connection, or have opened one since the last round.
     pub busy: &'a BTreeSet<IpAddr>,
+    /// The sessions of those among them that have only idle ones, and have opened none.
+    pub idle: &'a [OpenSession],
     pub now: Instant,
     pub wall: Timestamp,
 }
@@ -49,6 +57,8 @@ pub struct Round<'a> {
 pub struct Decisions {
     pub moves: Vec<(StickKey, StickEntry)>,
     pub ends: Vec<Command>,
+    /// The idle connections of clients that have moved.
+    pub closing: BTreeSet<ClientConnection>,
     /// By stick table.
     pub remaining: BTreeMap<String, Remaining>,
 }
@@ -83,6 +93,8 @@ struct TableWatch {
     servers: BTreeSet<ServerId>,
     clients: BTreeMap<IpAddr, Activity>,
     watched_since: Option<Instant>,
+    /// Until then, it waits for a moment in which the connections of moved clients are idle.
+    closes_until: Instant,
     /// The moves of the last round, if they were all that the plan needed.
     final_moves: Vec<(StickKey, StickEntry)>,
 }
@@ -108,6 +120,10 @@ impl Planner {
         let (mut earlier, mut decisions) = (std::mem::take(&mut self.tables), Decisions::default());
         for (table, record) in round.facts.running_rebalancings() {
             let mut watch = earlier.remove(table).unwrap_or_default();
+            if record.order.closes_idle {
+                let left = connections::left_behind(round, table, &watch.clients);
+                decisions.closing.extend(left);
+            }
             let spread = spreads
                 .iter()
                 .find(|s| s.table == *table && s.refusal.is_none());
@@ -123,10 +139,13 @@ impl Planner {
                 watch.clients.clear();
                 watch.watched_since = None;
             } else if let Some(spread) = spread {
-                watch.observe(spread, round);
+                watch.observe(spread, record.order.closes_idle, round);
                 let first = decisions.moves.len();
                 for pool in &spread.pools {
                     watch.even_out(spread, pool, record.order.idle, round, &mut decisions);
+                }
+                if record.order.closes_idle && decisions.moves.len() > first {
+                    watch.closes_until = round.now + CLOSES_FOR;
                 }
                 if decisions.moves.len() - first == spread.plan().moves {
                     watch.final_moves = decisions.moves[first..].to_vec();
@@ -174,6 +193,7 @@ impl TableWatch {
         };
         let was_even = !final_moves.is_empty() && final_moves.iter().all(has_moved);
         if is_settled
+            && round.now >= self.closes_until
             && (plan.moves == 0 || was_even || self.has_only_permanent_surplus(spread, round))
         {
             return Some(RebalanceEnd::Complete);
@@ -196,8 +216,12 @@ impl TableWatch {
         })
     }
 
-    fn observe(&mut self, spread: &Spread, round: &Round<'_>) {
-        let busy = table_clients(round.facts, &spread.table, round.busy);
+    fn observe(&mut self, spread: &Spread, closes_idle: bool, round: &Round<'_>) {
+        let mut busy = round.busy.clone();
+        for session in round.idle.iter().filter(|_| closes_idle) {
+            busy.remove(&session.connection.client.ip());
+        }
+        let busy = table_clients(round.facts, &spread.table, &busy);
         let clients = spread
             .pools
             .iter()

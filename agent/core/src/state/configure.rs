@@ -63,10 +63,7 @@ impl Facts {
         by: &str,
     ) -> CommandResult {
         let active = self.config_version;
-        let base = self.edit_base.take().unwrap_or_else(|| EditBase {
-            version: active,
-            config: self.written().clone(),
-        });
+        let base = self.base_of_next_edit();
         let outcome = match change {
             Some(change) => self.retime((config, text), expect.unwrap_or(active), *change, at, by),
             None => self.configure(config, text, expect, at, by),
@@ -98,7 +95,18 @@ impl Facts {
         };
         let (config, text) = (wanted.config.clone(), wanted.text.clone());
         check_kinds(&config, self.members.values())?;
+        // A script must not silently apply the file again that a user has rolled back.
+        if self.active_version >= RecordVersion(7) {
+            self.edit_base = Some(self.base_of_next_edit());
+        }
         self.install_config(config, text, None, at, by)
+    }
+
+    fn base_of_next_edit(&self) -> EditBase {
+        self.edit_base.clone().unwrap_or_else(|| EditBase {
+            version: self.config_version,
+            config: self.written().clone(),
+        })
     }
 
     /// Checks that the active version is the expected one.

@@ -5,8 +5,9 @@ use super::Facts;
 use crate::base::id::NodeId;
 use crate::base::network::Network;
 use crate::base::time::Timestamp;
+use crate::base::version::RecordVersion;
 use crate::state::command::{CommandResult, Outcome, Rejection};
-use crate::state::events::EventKind;
+use crate::state::events::{EventKind, EventLog};
 use crate::state::stored_text;
 use serde::Serialize;
 use std::collections::VecDeque;
@@ -15,6 +16,11 @@ use std::sync::Arc;
 /// Limit on pending erasures. A member that is this far behind must return or be removed before
 /// more are accepted.
 pub const ERASURES_MAX: usize = 1024;
+
+/// The kind of the events about queries and erasures.
+pub const HISTORY_EVENT: &str = "journal";
+/// Takes the place of an address in an event. The state stores this text.
+const ERASED: &str = "(client)";
 
 /// The erasures that some member has not applied yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -49,8 +55,9 @@ impl Facts {
             at,
         });
         Arc::make_mut(&mut self.cut_jobs).forget_clients(|job| job.is_of(clients));
+        self.erase_from_events(&[clients]);
         let what = EventKind::Note {
-            kind: "journal".to_owned(),
+            kind: HISTORY_EVENT.to_owned(),
             text: stored_text::HISTORY_ERASED.fill(&[&clients]),
         };
         self.event(at, what, by);
@@ -60,8 +67,30 @@ impl Facts {
     /// Drops the erasures up to `up_to`, which every member has applied.
     pub(super) fn erased(&mut self, up_to: u64) -> Outcome {
         let erasures = Arc::make_mut(&mut self.erasures);
+        let done = erasures.open.iter().filter(|e| e.number <= up_to);
+        let done = Vec::from_iter(done.map(|erasure| erasure.clients));
         erasures.open.retain(|e| e.number > up_to);
+        // The erasure's own event has kept the address, so that each node's audit log gets it.
+        self.erase_from_events(&done);
         Outcome::Done
+    }
+
+    fn erase_from_events(&mut self, erased: &[Network]) {
+        if self.active_version < RecordVersion(7) {
+            return;
+        }
+        let mut events = Vec::from_iter(self.events.kept().cloned());
+        for event in &mut events {
+            let text = match &mut event.what {
+                EventKind::Unbound { client, .. } => client,
+                EventKind::Pinned { clients, .. } | EventKind::Unpinned { clients, .. } => clients,
+                EventKind::Note { kind, text } if kind == HISTORY_EVENT => text,
+                _ => continue,
+            };
+            let words = text.split(' ').map(|word| without_client(word, erased));
+            *text = Vec::from_iter(words).join(" ");
+        }
+        self.events = Arc::new(EventLog::of(self.events.last_seq(), events));
     }
 
     /// Whether history of `clients` up to `until` must be hidden, although a member may still have
@@ -78,6 +107,21 @@ impl Facts {
         let each = self.members.keys().map(|node| done(*node).unwrap_or(0));
         each.min().filter(|up_to| *up_to >= first)
     }
+}
+
+/// A wider network stays, because it does not identify the client.
+fn without_client(word: &str, erased: &[Network]) -> String {
+    // A colon may continue the sentence, or end an IPv6 address.
+    for address in [word, word.strip_suffix(':').unwrap_or(word)] {
+        if let Ok(named) = address.parse::<Network>()
+            && erased
+                .iter()
+                .any(|e| e.prefix <= named.prefix && e.overlaps(named))
+        {
+            return word.replacen(address, ERASED, 1);
+        }
+    }
+    word.to_owned()
 }
 
 #[cfg(test)]
@@ -109,6 +153,35 @@ mod tests {
         assert!(!facts.is_erased(client(2), later) && !facts.is_erased(client(1), at));
         let text = facts.events.kept().last().unwrap().what.to_string();
         assert_eq!(text, "10.0.7.2 erased from the connection history");
+    }
+
+    #[test]
+    fn an_erasure_removes_the_address_from_the_events_and_finally_from_its_own() {
+        let mut state = three_members();
+        let before = state.facts.events.last_seq();
+        for client in ["10.0.7.2", "10.0.7.21", "10.0.7.0/24"] {
+            let kind = HISTORY_EVENT.to_owned();
+            let text = format!("client {client}: server b/s");
+            apply(&mut state, Command::Note { kind, text });
+        }
+        let texts =
+            |facts: &Facts| Vec::from_iter(facts.events.after(before).map(|e| e.what.to_string()));
+        let clients = "10.0.7.2".parse().unwrap();
+        let mut expected = [
+            "client (client): server b/s",
+            "client 10.0.7.21: server b/s",
+            "client 10.0.7.0/24: server b/s",
+            "10.0.7.2 erased from the connection history",
+        ];
+        assert_eq!(
+            texts(&apply(&mut state, Command::Erase { clients })),
+            expected
+        );
+        expected[3] = "(client) erased from the connection history";
+        assert_eq!(
+            texts(&apply(&mut state, Command::Erased { up_to: 1 })),
+            expected
+        );
     }
 
     #[test]

@@ -17,6 +17,9 @@ pub struct RebalanceOrder {
     pub idle: Duration,
     /// The servers in service at the start. The loss of one stops the rebalancing.
     pub servers: BTreeSet<ServerId>,
+    /// An idle connection does not keep its client from moving, and is closed after the move.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub closes_idle: bool,
 }
 
 /// The latest rebalancing of a stick table.

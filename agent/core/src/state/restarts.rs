@@ -14,6 +14,7 @@ use super::events::typed::TypedEvent;
 use super::placement::Placement;
 use crate::base::id::NodeId;
 use crate::base::time::Timestamp;
+use crate::base::version::RecordVersion;
 use serde::Serialize;
 use std::time::Duration;
 
@@ -60,6 +61,12 @@ impl Facts {
         self.restarts.get(&node).is_some_and(|r| !r.is_overdue)
     }
 
+    /// Whether any hook's turn is running on `node`.
+    pub fn has_hook_turn(&self, node: NodeId) -> bool {
+        let mut turns = self.hooks.values();
+        turns.any(|turn| turn.node == node && turn.ended.is_none())
+    }
+
     /// Whether the server runs on the node's machine. One without a node is found by its address.
     pub fn hosts(&self, node: NodeId, place: &Placement<'_>) -> bool {
         if let Some(own) = place.node_id() {
@@ -92,7 +99,9 @@ impl Facts {
             (RestartStep::Returned, Some(_)) => drop(self.restarts.remove(&node)),
             (_, None) => {}
         }
-        if self.restarts.get(&node) != before.as_ref() {
+        // A hook restarts only an application. The event would keep its failure from people.
+        let is_hook = self.active_version >= RecordVersion(7) && self.has_hook_turn(node);
+        if self.restarts.get(&node) != before.as_ref() && !is_hook {
             let node = self.node_name(node);
             self.event(at, TypedEvent::Restart { node, step }.into(), "");
         }

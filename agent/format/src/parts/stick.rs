@@ -21,7 +21,7 @@ structs! {
         used_at: Timestamp,
         expire: Duration,
     }
-    RebalanceOrder { idle: Duration, servers: BTreeSet<ServerId> }
+    RebalanceOrder { idle: Duration, servers: BTreeSet<ServerId>, [7] closes_idle: bool }
     Rebalancing { order: RebalanceOrder, since: Timestamp, by: String, end: Option<RebalanceEnd> }
 }
 

@@ -3,7 +3,7 @@
 use super::peers::Peer;
 use super::{LOCALHOST, WITHIN, closed, found, found_on};
 use ha_core::model::SendProxy;
-use ha_core::model::check::{CheckKind, ConnectOptions, HttpCheck};
+use ha_core::model::check::{CheckKind, CheckResult, CheckStatus, ConnectOptions, HttpCheck};
 use ha_health_check::CheckContext;
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -237,7 +237,8 @@ async fn a_check_sends_the_value_of_its_secret() {
         (Err("not set"), "SOCKERR"),
     ] {
         let context = CheckContext::default();
-        let read = move |_: &str| value.map(str::to_owned).map_err(str::to_owned);
+        let failure = |why| CheckResult::of(CheckStatus::SockErr).with_text(why);
+        let read = move |_: &str| value.map(str::to_owned).map_err(failure);
         context.read_secrets_with(Box::new(read));
         let result = found_on(&kind, port, WITHIN, context).await;
         assert_eq!(result.status.word(), status, "{value:?}");

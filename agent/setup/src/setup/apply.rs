@@ -39,6 +39,7 @@ pub(super) struct Work<'a> {
     pub request: &'a Request,
     pub node: &'a Node,
     pub layout: &'a Layout,
+    pub cluster_file: Option<&'a Path>,
     pub skip_preflight: bool,
     pub disables_rsc: bool,
 }
@@ -320,6 +321,7 @@ impl Work<'_> {
                     config,
                     parse_cluster(source, text)?,
                     text.clone(),
+                    self.cluster_file.map(ha_config::read).transpose()?,
                     None,
                 )
                 .await?;

@@ -62,6 +62,10 @@ pub(super) async fn keep(
     if !options.replace && !evidence.works_in_this_cluster() {
         return Ok(None);
     }
+    // Without a token or an answer, nothing shows that this node is in the cluster at `address`.
+    if !options.replace && token.is_none() && evidence.listed.is_none() {
+        return Ok(None);
+    }
     let request = request(options, layout, &node.config, address, evidence).await?;
     Ok(Some((request, node)))
 }
@@ -160,6 +164,8 @@ fn check_options(
         "--vip-mode"
     } else if options.labels.as_ref().is_some_and(other_labels) {
         "--labels"
+    } else if !options.replace && lacks_profile(options, config) {
+        "--profile"
     } else {
         if !options.set.is_empty() {
             note("note: --set is ignored, because this node keeps its agent.toml");
@@ -167,6 +173,18 @@ fn check_options(
         return Ok(());
     };
     Err(ReplaceError::OtherSetting { flag, path })
+}
+
+/// Whether a server has none of the labels that the named profile would give it.
+fn lacks_profile(options: &Options, config: &AgentConfig) -> bool {
+    let profile = options
+        .profile
+        .as_deref()
+        .and_then(|name| ha_config_profiles::find(name).ok());
+    let own = &config.node_labels.labels;
+    options.labels.is_none()
+        && config.role == ha_core::model::Role::Server
+        && profile.is_some_and(|profile| !profile.labels().iter().any(|label| own.contains(*label)))
 }
 
 impl Evidence {

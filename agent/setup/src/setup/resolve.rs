@@ -217,7 +217,7 @@ fn with_cluster_settings(
     {
         let file = file.display();
         note(&format!(
-            "note: setup adds settings that {file} lacks, and `ha-cli apply` of that file would remove them: afterwards, run `ha-cli config show --output-file {file}`"
+            "note: setup adds settings that {file} lacks, so `ha-cli apply` may refuse that file: afterwards, run `ha-cli config show --output-file {file}`"
         ));
     }
     Ok(membership)

@@ -33,6 +33,7 @@ pub async fn submit(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
         backend: backend.to_owned(),
         idle_ms,
         cancel,
+        close_idle: !request.form.get("close_idle").is_empty(),
         ..RebalanceRequest::default()
     };
     match request.caller.client().rebalance(change).await {
@@ -74,6 +75,9 @@ async fn page(
             seconds => format!("{seconds}s"),
         };
         values.set("idle", &idle);
+        if running.is_some_and(|r| r.close_idle) {
+            values.set("close_idle", "1");
+        }
     }
     let errors = Vec::from_iter(
         invalid_idle

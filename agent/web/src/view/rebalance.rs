@@ -31,9 +31,10 @@ pub fn plan(frame: Frame<'_>, status: &StatusReply, fields: Fields<'_>) -> Marku
                 @if status.spreads.is_empty() { p { "There are no sticky sessions to rebalance." } }
             }
             @if has_form {
-                p { "A device moves only while it is idle, and no connection is reset. You can leave this page: the cluster continues for at most one day, and stops if a server fails or is taken out." }
+                p { "A device moves only while it is idle, and no job is cut. You can leave this page: the cluster continues for at most one day, and stops if a server fails or is taken out." }
                 (hidden("token", frame.token)) (hidden("backend", fields.values.get("backend")))
                 (fields.text("idle", "Idle time", "How long a device must have had no connection, such as 5m or 30s. A short time can move a printer at which someone is signed in."))
+                (fields.checkbox("close_idle", "Close idle connections", "Also moves clients that stay connected, such as those of ImageNow. They must connect again by themselves."))
             }
             p.buttons {
                 @if has_form {

@@ -122,6 +122,7 @@ async fn start(site: &Site) -> Option<bool> {
         let order = RebalanceOrder {
             idle: Duration::from_millis(IDLE),
             servers: spread.servers_in_service(),
+            closes_idle: false,
         };
         let mut stamped =
             agent::stamped(&leader, Command::Rebalance([(spread.table, order)].into()));

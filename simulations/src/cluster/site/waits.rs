@@ -6,7 +6,7 @@
 use super::bounds::{Cause, MARGIN};
 use super::devices::{Activity, Habit};
 use super::excuses::{self, Excuse};
-use super::machines::{Machine, Trouble};
+use super::machines::{Episode, Machine, Trouble};
 use super::proxy::Route;
 use super::{Site, TICK, judge, now, proxy};
 use std::collections::{BTreeMap, BTreeSet};
@@ -181,7 +181,14 @@ pub(super) fn on_agent_lost(site: &Site, node: usize, owner: Option<usize>) {
             .max(m.machines[node].ended_as_survivor_at);
         seen_at >= Some(now() - TICK)
     });
-    if owner.is_some() && judge::has_quorum(site) && !was_survivor {
+    // The beacons that a node reads after its thaw may be old, so they do not exclude a survivor.
+    let has_just_thawed = |other: usize| {
+        let since = now().saturating_sub(site.setup.bound(Cause::Failover) / 2);
+        let is_freeze = |e: &Episode| e.trouble == Trouble::Frozen;
+        other != node && site.machine(other, |m| m.troubles_since(since).any(is_freeze))
+    };
+    let must_listen = site.setup.has_survivors() && site.nodes().any(has_just_thawed);
+    if owner.is_some() && judge::has_quorum(site) && !was_survivor && !must_listen {
         allow_all(site, Cause::Failover);
     } else {
         allow_all(site, Cause::Takeover);

@@ -155,3 +155,29 @@ fn fifty_thousand_devices_are_rebalanced_without_losing_the_lease() {
     );
     assert!(least_lease > 0 && lines < 20);
 }
+
+#[test]
+#[ignore = "end-to-end test: use tests/run"]
+fn a_returning_server_gets_connected_clients_back_on_request() {
+    require_root!();
+    let cluster = start();
+    cluster.cli(&["patch", "node-3", "--yes"]).expect("a patch");
+    cluster.wait_for_agreed_owner(SOON);
+    let to = cluster.address();
+    let open = |n| {
+        let stream = connect_from(many::address(n).into(), to).expect("a connection");
+        Session::over(stream, SOON).expect("a session")
+    };
+    let namespace = cluster.topology().client(1).namespace();
+    let sessions = ha_tests::sys::in_netns(namespace, || Vec::from_iter((0..DEVICES).map(open)));
+    let mut sessions = sessions.expect("the namespace");
+    cluster.cli(&["return", "node-3"]).expect("a return");
+    let words = ["rebalance", "--close-idle", "--idle", "1s", "--yes"];
+    cluster.cli(&words).expect("a rebalancing");
+    ha_tests::wait::until("the end of the rebalancing", 6 * SOON, || {
+        let events = cluster.cli(&["events"])?;
+        events.contains("is complete").then_some(()).ok_or(events)
+    });
+    sessions.retain_mut(|session| session.ping().is_ok());
+    assert_eq!((sessions.len(), spread(&cluster)), (20, vec![10; 3]));
+}

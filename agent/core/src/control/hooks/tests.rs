@@ -315,8 +315,18 @@ fn a_turn_with_an_action_has_time_for_the_jobs_and_stores_no_drain() {
     config.hooks[0].then = Some("restart".into());
     round.apply(configure(config));
     round.begins();
-    assert!(has_turn(&round.state.facts, node(1)));
-    assert!(!has_turn(&round.state.facts, node(2)));
+    // No event announces the hook's restart, because that would explain a failure of its server.
+    for (i, is_announced) in [(1, false), (2, true)] {
+        let before = round.state.facts.events.last_seq();
+        let step = crate::state::restarts::RestartStep::Began;
+        round.apply(Command::Restart {
+            node: node(i),
+            step,
+        });
+        let facts = &round.state.facts;
+        assert!(facts.is_restarting(node(i)));
+        assert_eq!(facts.events.last_seq() > before, is_announced);
+    }
 
     round.reported.remove(&node(1));
     round.now += 2 * WAIT.as_millis() as u64 - 10;
@@ -325,7 +335,7 @@ fn a_turn_with_an_action_has_time_for_the_jobs_and_stores_no_drain() {
     round.step();
     assert!(round.turn().failed.contains("within 600s"));
     let facts = &round.state.facts;
-    assert!(!has_turn(facts, node(1)) && !round.is_locked());
+    assert!(!facts.has_hook_turn(node(1)) && !round.is_locked());
     assert!(facts.node_admin.is_empty() && facts.server_admin.is_empty());
 }
 

@@ -57,6 +57,7 @@ pub fn orders(
             let order = RebalanceOrder {
                 idle: DEFAULT_IDLE,
                 servers: spread.servers_in_service(),
+                closes_idle: false,
             };
             orders.insert(spread.table.clone(), order);
         }

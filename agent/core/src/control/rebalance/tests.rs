@@ -38,6 +38,8 @@ struct Site {
     overlay: Overlay,
     planner: Planner,
     busy: BTreeSet<IpAddr>,
+    idle: Vec<OpenSession>,
+    closes_idle: bool,
     seconds: u64,
     moved: usize,
 }
@@ -72,6 +74,8 @@ impl Site {
             overlay: Overlay::default(),
             planner: Planner::default(),
             busy: BTreeSet::new(),
+            idle: Vec::new(),
+            closes_idle: false,
             seconds: 1,
             moved: 0,
         }
@@ -103,6 +107,7 @@ impl Site {
         let order = RebalanceOrder {
             idle: Duration::from_secs(idle),
             servers: self.spread().servers_in_service(),
+            closes_idle: self.closes_idle,
         };
         apply_at(
             &mut self.state,
@@ -119,10 +124,13 @@ impl Site {
             overlay: &self.overlay,
             stick: self.state.stick.table(),
             busy: &self.busy,
+            idle: &self.idle,
             now: at_ms(self.seconds * 1000),
             wall: Timestamp(self.seconds * 1000),
         });
         self.moved += decided.moves.len();
+        self.idle
+            .retain(|session| !decided.closing.contains(&session.connection));
         for command in decided
             .ends
             .into_iter()
@@ -430,4 +438,29 @@ fn a_rebalancing_completes_beside_devices_that_are_always_connected() {
     assert_eq!(site.end(), None);
     site.round_after(30 * 60);
     assert_eq!(site.end(), Some(RebalanceEnd::Complete));
+}
+
+#[test]
+fn only_on_request_do_connected_clients_move_and_lose_their_idle_connections() {
+    use crate::control::emptying::{Path, SessionState};
+
+    for (closes_idle, hosts, kept) in [(false, [9, 0, 0], 4), (true, [5, 2, 2], 0)] {
+        let mut site = Site::new([9, 0, 0], |_| {});
+        site.closes_idle = closes_idle;
+        site.busy = (0..9).map(|number| device(1, number)).collect();
+        // The other five have a job.
+        for number in 0..4 {
+            let (vip, client) = (([10, 0, 0, 100], 1), (device(1, number), 40_000));
+            site.idle.push(OpenSession {
+                connection: ClientConnection::new(vip.into(), client.into()),
+                path: Path::Proxy,
+                server: Some(site.id("a", 1)),
+                began: None,
+                state: SessionState::Idle,
+                bytes_in: 0,
+                progress: 0,
+            });
+        }
+        assert_eq!((site.rebalance(), site.idle.len()), (hosts, kept));
+    }
 }

@@ -10,6 +10,9 @@ pub const JOBS_CUT: &str = "jobs-cut";
 /// The kind of the event that reports the result of a repair.
 pub const REPAIR: &str = "repair";
 
+/// The kind of the event that reports clients that `allow` or `deny` has rejected.
+pub const CLIENTS_REJECTED: &str = "clients-rejected";
+
 /// The names that a channel's `events` accepts, with descriptions. Event kinds are accepted too.
 pub const EVENT_NAMES: &[(&str, &str)] = &[
     ("audit", "all audit log events"),
@@ -54,6 +57,10 @@ pub const EVENT_NAMES: &[(&str, &str)] = &[
     (
         REPAIR,
         "a node has repaired its service, has failed to, or has given up",
+    ),
+    (
+        CLIENTS_REJECTED,
+        "`allow` or `deny` has rejected clients; a VIP owner reports each frontend once a day",
     ),
     ("sessions-ended", "a user ended sessions"),
     ("outage", "the beginning and the end of most conditions"),
@@ -157,7 +164,7 @@ pub fn classify(what: &EventKind) -> (&str, Severity) {
         | EventKind::MemberDescribed { .. } => ("", Info),
         EventKind::Note { .. } | EventKind::Typed(_) => match what.kind() {
             "claim" => ("", Critical),
-            "active-server" | SPLIT_BRAIN | JOBS_CUT | REPAIR => ("", Warning),
+            "active-server" | SPLIT_BRAIN | JOBS_CUT | REPAIR | CLIENTS_REJECTED => ("", Warning),
             "action-failed" | "certificate" | "dns" | "mesh" | "notify-dropped" | "same"
             | "stall" => ("", Warning),
             _ => ("", Notice),

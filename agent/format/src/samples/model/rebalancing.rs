@@ -14,16 +14,17 @@ const ENDS: [(&str, RebalanceEnd); 5] = [
     ("rebalance-reconfigured", RebalanceEnd::Reconfigured),
 ];
 
-fn order() -> RebalanceOrder {
+fn order(at: RecordVersion) -> RebalanceOrder {
     RebalanceOrder {
         idle: Duration::from_secs(300),
         servers: [ServerId(1), ServerId(2)].into(),
+        closes_idle: at >= RecordVersion(7),
     }
 }
 
 pub(super) fn records(at: RecordVersion) -> BTreeMap<String, Rebalancing> {
     let record = Rebalancing {
-        order: order(),
+        order: order(at),
         since: NOW,
         by: "alice".to_owned(),
         end: Some(RebalanceEnd::Expired),
@@ -32,7 +33,7 @@ pub(super) fn records(at: RecordVersion) -> BTreeMap<String, Rebalancing> {
 }
 
 pub(super) fn commands(at: RecordVersion) -> Vec<(&'static str, Command)> {
-    let start = Command::Rebalance(ENDS.map(|(table, _)| (table.to_owned(), order())).into());
+    let start = Command::Rebalance(ENDS.map(|(table, _)| (table.to_owned(), order(at))).into());
     let ends = ENDS.map(|(name, end)| {
         (
             name,

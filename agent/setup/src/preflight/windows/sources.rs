@@ -9,7 +9,7 @@ use ha_core::model::PortRange;
 use std::net::IpAddr;
 
 /// The fields that narrow a rule by something other than the client's address begin like this.
-const OTHER_CONDITIONS: [&str; 4] = ["IF", "RPort", "RUAuth", "RMauth"];
+const OTHER_CONDITIONS: [&str; 5] = ["IF", "RPort", "RUAuth", "RMauth", "Security"];
 
 /// Windows Firewall, with what its rules refer to.
 pub struct WindowsSources {
@@ -25,6 +25,7 @@ struct Clients {
     spans: Option<Vec<AddressSpan>>,
     /// The rule has a keyword such as `DNS`, or a further condition.
     is_doubtful: bool,
+    names_ports: bool,
 }
 
 impl WindowsSources {
@@ -54,6 +55,7 @@ impl WindowsSources {
             blocks: rule.has("Action", "Block"),
             spans: None,
             is_doubtful: rule.names(&OTHER_CONDITIONS),
+            names_ports: rule.names(&["LPort"]),
         };
         for (_, value) in rule.fields().filter(|(key, _)| key.starts_with("RA")) {
             let spans = clients.spans.get_or_insert_default();
@@ -84,11 +86,14 @@ impl SourceFilter for WindowsSources {
         let profiles = self.settings.profiles.iter();
         let profiles = Vec::from_iter(profiles.map(|p| (p, self.rules(p, arrival))));
         let rules = Vec::from_iter(profiles.iter().flat_map(|(_, rules)| rules));
+        // The application's own rule may name only its program, and admit anybody.
+        let is_admitted_by_port = rules.iter().any(|rule| rule.names_ports && !rule.blocks);
         let spans = rules.iter().flat_map(|rule| rule.spans.iter().flatten());
         let parts = AddressParts::new(arrival.address, spans.copied());
         // The active profile is unknown, so a client is refused only if all of them refuse it.
         match parts.scope(|client| profiles.iter().any(|(p, rules)| may_pass(p, rules, client))) {
             SourceScope::Unlimited if rules.iter().any(|r| r.is_doubtful) => SourceScope::Unknown,
+            SourceScope::Limited(_) if !is_admitted_by_port => SourceScope::Unknown,
             scope => scope,
         }
     }

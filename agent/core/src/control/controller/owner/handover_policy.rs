@@ -8,7 +8,6 @@ use crate::control::carry_over::{self, ResetCause};
 use crate::control::controller::context::Context;
 use crate::control::controller::{HandoverReason, ObstacleKind, Urgency};
 use crate::control::drill;
-use crate::control::hooks;
 use crate::control::survivor::SegmentFault;
 use crate::model::{AdminState, Failback, Role};
 use std::time::Duration;
@@ -159,7 +158,7 @@ fn early_handover(cx: &Context<'_>, now: Instant) -> Option<(NodeId, HandoverRea
         .is_some_and(|r| r.is_shutting_down);
     let is_new = |since| (since..since + PATCH_DELAY).contains(&cx.wall);
     // A hook restarts only an application, and the proxy keeps running.
-    let is_hook = hooks::has_turn(&cx.facts, me);
+    let is_hook = cx.facts.has_hook_turn(me);
     let reason = if cx.own.is_shutting_down && is_recorded && !is_hook {
         HandoverReason::Restart
     } else if cx.facts.is_being_emptied(me) && !is_new(cx.facts.node_admin[&me].since) {
