@@ -96,7 +96,7 @@ impl Tickler {
             tokio::select! {
                 _ = timeout(pause, gate_changes.changed()) => {}
                 // The VIP may have no owner that could tickle them now.
-                orphans = self.next_owner().departures() => self.tickles.standby().keep(boot_now(), orphans),
+                orphans = self.next_owner().stranded() => self.tickles.standby().keep(boot_now(), orphans),
             }
         }
     }
@@ -144,7 +144,7 @@ impl Tickler {
             let wake_in = burst_in.into_iter().chain(poll_in).min();
             tokio::select! {
                 _ = gate_changes.changed() => {}
-                orphans = self.next_owner().departures() => schedule(&mut period, orphans),
+                orphans = self.next_owner().stranded() => schedule(&mut period, orphans),
                 () = async { sleep(wake_in.unwrap_or_default()).await }, if wake_in.is_some() => {}
                 () = &mut scan_due => {
                     self.scan(&mut period).await;
@@ -229,7 +229,7 @@ impl Tickler {
         let burst = period.schedule.burst(now, |orphan| {
             orphan.is_proxied(&facts.config)
                 && !period.connections.contains(orphan)
-                && !passed.contains_key(orphan)
+                && passed.get(orphan).is_none_or(|c| c.session.is_none())
         });
         if !burst.is_empty() && !std::mem::replace(&mut period.has_tickled, true) {
             tracing::info!("sending tickle ACKs to the clients of the former VIP owner");

@@ -17,7 +17,7 @@ use ha_tests::observer::syn_acks;
 use ha_tests::survivor::{self, STEADY, is_full};
 use ha_tests::system::System as _;
 use ha_tests::turn::Turn;
-use ha_tests::{assert_timing, require_root};
+use ha_tests::{assert_timing, require_root, wait};
 use rand::rngs::SmallRng;
 use rand::{RngExt as _, SeedableRng as _};
 
@@ -99,6 +99,35 @@ fn a_long_pause_of_the_switch_cuts_no_job_while_one_server_is_off() {
     survivor::client(&cluster, 1).finish();
     let cut = Vec::from_iter(jobs.into_iter().filter_map(|job| job.finish().err()));
     assert_timing!(Stability, cut.is_empty(), "{cut:?}");
+}
+
+/// The owner freezes before the last ACK arrives, and the client then waits for the server's banner.
+/// Kernel mode cannot pass: Linux forgets a handshake when the fence drops its repeated SYN-ACK.
+#[test]
+#[ignore = "end-to-end test: use tests/run"]
+fn a_freeze_in_a_handshake_cuts_no_job_in_packet_mode() {
+    require_root!();
+    const DEVICE: [u8; 4] = [10, 78, 1, 1];
+    let cluster = start(3, "packet");
+    let owner = settle(&cluster);
+    let topology = cluster.topology();
+    let client = topology.client(1);
+    client.sh("nft 'add table ip lossy; \
+        add chain ip lossy output { type filter hook output priority 0; }; \
+        add rule ip lossy output ip saddr 10.78.1.1 tcp flags == ack counter drop'");
+    let job = Job::start_after(&cluster, DEVICE, Duration::ZERO);
+    wait::until("the loss of the ACK", BOUND, || {
+        let rules = client.sh("nft list table ip lossy");
+        let has_dropped = !rules.contains("packets 0 ");
+        has_dropped.then_some(()).ok_or(rules)
+    });
+    thread::scope(|threads| {
+        threads.spawn(|| topology.freeze(&[owner], Duration::from_secs(5)));
+        thread::sleep(Duration::from_secs(3));
+        client.sh("nft delete table ip lossy");
+    });
+    let result = job.finish();
+    assert_timing!(Stability, result.is_ok(), "{result:?}");
 }
 
 fn start(nodes: u8, vip: &'static str) -> Cluster {

@@ -48,9 +48,9 @@ pub struct NextOwner {
     installed: Mutex<Installed>,
     last_thaw: Mutex<Option<(NodeId, Instant)>>,
     changed: Notify,
-    /// The connections that have left the lists.
-    departed: Mutex<Vec<ClientConnection>>,
-    has_departed: Notify,
+    /// The connections whose clients need a tickle.
+    stranded: Mutex<Vec<ClientConnection>>,
+    has_stranded: Notify,
 }
 
 #[derive(Default)]
@@ -109,11 +109,11 @@ impl NextOwner {
         lock(&self.ledger).order(connection, SessionOrder::Kill);
     }
 
-    /// Waits for connections that are no longer passed on. Their clients may have got no reset.
-    /// Only one task may wait, and it may cancel the wait.
-    pub async fn departures(&self) -> Vec<ClientConnection> {
-        self.has_departed.notified().await;
-        std::mem::take(&mut lock(&self.departed))
+    /// Waits for connections whose clients may wait in vain: those that are no longer passed on, and
+    /// the handshakes of an owner that has thawed. Only one task may wait, and it may cancel the wait.
+    pub async fn stranded(&self) -> Vec<ClientConnection> {
+        self.has_stranded.notified().await;
+        std::mem::take(&mut lock(&self.stranded))
     }
 
     pub(crate) fn attach(&self, host: Arc<dyn CarryOverHost>) {
@@ -259,7 +259,15 @@ impl NextOwner {
         let servers = passed.values().filter_map(|c| c.session?.server);
         let is_dead = |id: &ServerId| view.routes.server(*id).is_some_and(|(_, s)| s.dead);
         *lock(&self.dead) = servers.filter(is_dead).collect();
-        self.publish(passed);
+        self.publish(passed.clone());
+        // A freeze can lose the last ACK of a handshake, and a former owner repeats no SYN-ACK. A
+        // client that waits for the server's greeting sends that ACK again only if it is tickled.
+        for node in completed.silent_owners(now) {
+            let handshakes = passed
+                .iter()
+                .filter(|(_, c)| c.node == node && c.session.is_none());
+            self.strand(handshakes.map(|(connection, _)| connection));
+        }
         let finishing = self.sessions_by_node();
         if let Some(node) = completed
             .silent_owners(now)
@@ -285,11 +293,15 @@ impl NextOwner {
             passed: passed.clone(),
             sessions_by_node,
         };
-        let mut departed = lock(&self.departed);
-        departed.extend(before.keys().filter(|c| !passed.contains_key(c)));
-        departed.truncate(CARRIED_MAX);
-        if !departed.is_empty() {
-            self.has_departed.notify_one();
+        self.strand(before.keys().filter(|c| !passed.contains_key(c)));
+    }
+
+    fn strand<'a>(&self, connections: impl Iterator<Item = &'a ClientConnection>) {
+        let mut stranded = lock(&self.stranded);
+        stranded.extend(connections);
+        stranded.truncate(CARRIED_MAX);
+        if !stranded.is_empty() {
+            self.has_stranded.notify_one();
         }
     }
 
