@@ -12,6 +12,8 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use ha_test_support::stalls;
+
 use super::attempt::{Attempt, Outcome, Pending};
 use crate::netns::Machine;
 use crate::{sys, wait};
@@ -260,6 +262,7 @@ fn ask(
     loop {
         let now = Instant::now();
         let pause = now - ran;
+        stalls::record(ran, now);
         let stopping = stop.load(Ordering::Relaxed);
         if stopping && pending.is_empty() {
             return;
@@ -298,6 +301,7 @@ fn ask(
             outcome.is_none()
         });
         let overslept = ran.saturating_duration_since(wake.max(now));
+        stalls::record(wake.max(now), ran);
         let mut history = history
             .lock()
             .expect("readers do not panic while they hold it");

@@ -97,6 +97,17 @@ pub fn measured() -> Stalls {
     stalls
 }
 
+/// Records that a thread which was `due` to run has had to wait until `ran`. A busy thread can wait
+/// much longer than the measuring ones, because the scheduler favours those that sleep.
+pub fn record(due: Instant, ran: Instant) {
+    let stall = ran.saturating_duration_since(due);
+    let mut stalls = lock();
+    stalls.longest = stalls.longest.max(stall);
+    if stall >= HARMFUL {
+        stalls.harmful.push(due..=ran);
+    }
+}
+
 fn watch(processor: usize) {
     system::pin_to(processor);
     let mut woke = Instant::now();
@@ -105,13 +116,9 @@ fn watch(processor: usize) {
         std::thread::sleep(STEP);
         woke = Instant::now();
         let tick_lag = system::tick_lag();
-        let stall = woke.saturating_duration_since(due);
+        record(due, woke);
         let mut stalls = lock();
-        stalls.longest = stalls.longest.max(stall);
         stalls.tick_lag = stalls.tick_lag.max(tick_lag);
-        if stall >= HARMFUL {
-            stalls.harmful.push(due..=woke);
-        }
     }
 }
 
