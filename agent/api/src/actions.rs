@@ -57,9 +57,13 @@ pub(crate) fn action_report(snapshot: &ControllerStatus, node: NodeId) -> Option
 pub(crate) fn trigger_statuses(facts: &Facts, snapshot: &ControllerStatus) -> Vec<pb::WhenStatus> {
     let status = |when: &Trigger| {
         let examples = examples(facts, when);
-        let subject = examples.first().map_or("", |example| &example.name);
+        let subject = examples.first().map(|example| example.name.as_str());
         let reported = |node| action_report(snapshot, node);
         let able = runners(facts, when, &when.action, subject, reported);
+        let misplaced = subject.filter(|_| able.is_empty()).map(|server| {
+            format!("the node of {server} is unreachable, is out of service or lacks the action")
+        });
+        let trouble = obstacle(facts, snapshot, when).or(misplaced);
         pb::WhenStatus {
             name: when.name.clone(),
             on: when.on.to_string(),
@@ -67,7 +71,7 @@ pub(crate) fn trigger_statuses(facts: &Facts, snapshot: &ControllerStatus) -> Ve
             undo: when.undo.clone().unwrap_or_default(),
             dry_run: when.dry_run,
             nodes: Vec::from_iter(able.iter().map(|(node, ..)| facts.node_name(*node))),
-            trouble: obstacle(facts, snapshot, when).unwrap_or_default(),
+            trouble: trouble.unwrap_or_default(),
             examples,
         }
     };
@@ -77,8 +81,9 @@ pub(crate) fn trigger_statuses(facts: &Facts, snapshot: &ControllerStatus) -> Ve
 /// Why an action of the trigger cannot run at the moment.
 fn obstacle(facts: &Facts, snapshot: &ControllerStatus, when: &Trigger) -> Option<String> {
     let mut actions = std::iter::once(&when.action).chain(&when.undo);
-    let lacks =
-        |a: &&String| runners(facts, when, a, "", |node| action_report(snapshot, node)).is_empty();
+    let lacks = |a: &&String| {
+        runners(facts, when, a, None, |node| action_report(snapshot, node)).is_empty()
+    };
     let action = actions.find(lacks)?;
     let label = when.label.as_ref();
     let label = label.map_or_else(String::new, |l| format!(" with the label {l}"));

@@ -408,16 +408,16 @@ pub(crate) async fn adjust(
 async fn is_repair(cx: &Context, node: NodeId, action: &str, lock: &str) -> bool {
     let facts = cx.consensus.facts();
     let turn = facts.check_turn(&AdminTarget::Node(node), lock, cx.env.clock.wall());
+    if turn.is_ok() || facts.admin_of(node) != AdminState::Ready {
+        return false;
+    }
+    let Ok(status) = cx.controller_status(cx.env.clock.now()).await else {
+        return false;
+    };
+    let offer = action_report(&status, node).and_then(|report| report.offers.get(action));
     let usabilities = Routes::from_facts(&facts, &cx.overlay().await).usabilities();
     let mut own = placement::on_node(&facts, node).filter_map(|place| usabilities.get(&place.id));
-    let status = cx.controller_status(cx.env.clock.now()).await.ok();
-    let report = status
-        .as_ref()
-        .and_then(|status| action_report(status, node));
-    let offer = report.and_then(|report| report.offers.get(action));
-    turn.is_err()
-        && offer.is_some_and(|offer| offer.is_service)
-        && facts.admin_of(node) == AdminState::Ready
+    offer.is_some_and(|offer| offer.is_service)
         && own.any(|usability| usability.fails() || *usability == Usability::Down)
 }
 

@@ -196,9 +196,9 @@ fn begin<'a>(
     }
     let subject = &incident.cause.name;
     let action = incident.action(facts)?;
-    let capable = runners(facts, when, action, "", reported);
+    let runners = runners(facts, when, action, Some(subject), reported);
     if let Some((node, place)) = failed_server(facts, when, subject)
-        && capable.iter().any(|(.., offer)| offer.is_service)
+        && is_service_action(facts, action, reported)
     {
         // After the server's return, the action would restart a healthy service.
         let is_for_fault = incident.cause.event == SERVER_DOWN && !incident.undo;
@@ -209,7 +209,6 @@ fn begin<'a>(
             ObservedHealth::Down(_) | ObservedHealth::Between => return None,
         }
     }
-    let runners = runners(facts, when, action, subject, reported);
     // After a failure, try the next node.
     let turn = (incident.tries as usize).checked_rem(runners.len())?;
     let (node, ticket, offer) = runners[turn];
@@ -233,6 +232,16 @@ fn failed_server<'a>(
     Some((node, place))
 }
 
+fn is_service_action<'a>(
+    facts: &Facts,
+    action: &str,
+    reported: impl Fn(NodeId) -> Option<&'a ActionReport>,
+) -> bool {
+    let reports = facts.members.keys().copied().filter_map(reported);
+    let mut offers = reports.filter_map(|report| report.offers.get(action));
+    offers.any(|offer| offer.is_service)
+}
+
 fn has_label(facts: &Facts, when: &Trigger, node: NodeId) -> bool {
     let own = facts.node_labels.get(&node);
     let label = when.label.as_ref();
@@ -253,7 +262,7 @@ pub fn runners<'a>(
     facts: &Facts,
     when: &Trigger,
     action: &str,
-    subject: &str,
+    subject: Option<&str>,
     reported: impl Fn(NodeId) -> Option<&'a ActionReport>,
 ) -> Vec<(NodeId, RunTicket, ActionOffer)> {
     let members = facts
@@ -270,10 +279,10 @@ pub fn runners<'a>(
     let is_in = |id| !facts.node_admin.contains_key(id);
     let ready = able.iter().filter(|(m, ..)| is_in(&m.id)).count();
     able.truncate(if ready == 0 { able.len() } else { ready });
-    if let Some((node, _)) = failed_server(facts, when, subject) {
+    if let Some((node, _)) = subject.and_then(|subject| failed_server(facts, when, subject)) {
         able.sort_by_key(|(m, ..)| m.id != node);
         // On any other node, the action would restart a healthy service.
-        if able.iter().any(|(.., offer)| offer.is_service) {
+        if is_service_action(facts, action, &reported) {
             able.retain(|(m, ..)| m.id == node);
         }
     }
