@@ -153,6 +153,16 @@ fn the_return_of_quorum_does_not_end_an_outage() {
 }
 
 #[test]
+fn a_follower_ends_its_loss_of_quorum_after_the_verdicts_of_a_new_owner() {
+    let mut site = serving_site();
+    site.has_quorum = false;
+    assert_eq!(site.run(60), ["5 quorum-lost crit"]);
+    site.apply(vip_owner(2, 2, "elected in term 2"));
+    (site.has_quorum, site.follows) = (true, true);
+    assert_eq!(site.run(60), ["15 quorum-restored crit"]);
+}
+
+#[test]
 fn a_restarted_survivor_ends_its_alert_once_it_knows_the_backend() {
     let (mut site, healthy) = after_an_outage_on_a_survivor();
     let open = site.tracker.raised();

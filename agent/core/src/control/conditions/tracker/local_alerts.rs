@@ -193,7 +193,7 @@ impl Tracker {
         let faults = self.faults(facts);
         let loss = faults.latest(ConditionKind::QuorumLost, &self.me);
         let both = facts.owner.as_ref().zip(loss);
-        both.is_some_and(|(owner, loss)| loss.start <= owner.since)
+        both.is_some_and(|(owner, loss)| loss.start < owner.since)
     }
 
     fn persists(&self, key: &Key, announced: Severity, now: Instant, facts: &Facts) -> bool {
