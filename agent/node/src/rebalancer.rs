@@ -9,6 +9,7 @@ use crate::sticky_writer::LogBinder;
 use ha_core::base::id::Epoch;
 use ha_core::base::sync::lock;
 use ha_core::base::time::Timestamp;
+use ha_core::control::emptying::OpenSession;
 use ha_core::control::rebalance::{
     Planner, Remaining, Round, automatic, round_pause, spare_arrivals,
 };
@@ -158,7 +159,9 @@ impl Rebalancer {
             let (sender, decided) = oneshot::channel();
             let (open, clock, known) = (open.clone(), env.clock.clone(), facts.clone());
             env.tasks.spawn_blocking(Box::new(move || {
-                busy.extend(open());
+                let open = open();
+                keep_wholly_idle(&mut idle, &open);
+                busy.extend(open);
                 let (now, wall) = (clock.now(), clock.expiry_time());
                 let decisions = planner.decide(&Round {
                     facts: &known,
@@ -205,4 +208,16 @@ impl Rebalancer {
             env.clock.sleep(pause).await;
         }
     }
+}
+
+/// Drops the sessions of each client that has further ones among the `open`, such as a UDP flow.
+fn keep_wholly_idle(idle: &mut Vec<OpenSession>, open: &[IpAddr]) {
+    let mut others: BTreeMap<IpAddr, isize> = BTreeMap::new();
+    for client in open {
+        *others.entry(*client).or_default() += 1;
+    }
+    for session in idle.iter() {
+        *others.entry(session.connection.client.ip()).or_default() -= 1;
+    }
+    idle.retain(|session| others[&session.connection.client.ip()] <= 0);
 }

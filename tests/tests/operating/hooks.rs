@@ -14,8 +14,8 @@ const ROUND: Duration = Duration::from_secs(60);
 /// As installed, with the first Management Server.
 const SPOC: &str = "# Spooler Controller\r\nlocalPort=5555\r\n\r\n# Connections to CML server nodes: GUID, IP and PORT\r\nserverGUID=guid-1\r\nserverPORT=6010\r\nserverIP=10.77.0.1\r\n";
 
-/// Records the start and end of each restart. `fail` makes it fail.
-const RESTART: &str = "#!/bin/sh\ncd \"$(dirname \"$0\")\"\nbegan=$(date +%s%N)\nsleep 0.3\n[ ! -e fail ] || { echo no licence; exit 3; }\necho $began $(date +%s%N) >>restarts\n";
+/// Records the start and end of each restart. `hold` prolongs it, and `fail` makes it fail.
+const RESTART: &str = "#!/bin/sh\ncd \"$(dirname \"$0\")\"\nbegan=$(date +%s%N)\nsleep 0.3\nwhile [ -e hold ]; do touch held; sleep 0.1; done\n[ ! -e fail ] || { echo no licence; exit 3; }\necho $began $(date +%s%N) >>restarts\n";
 
 fn agent(number: u8) -> (u8, String) {
     let labels = match number {
@@ -106,7 +106,16 @@ fn spooler_controllers_know_a_new_management_server_one_after_the_other() {
     });
 
     std::fs::write(file(&cluster, 2, "fail"), "").expect("a file");
+    std::fs::write(file(&cluster, 1, "hold"), "").expect("a file");
     cluster.join(4, 1);
+    wait::until("node-1 to be out of service for its restart", ROUND, || {
+        let status = cluster.cli_json(&["status"])?;
+        let mut nodes = status["nodes"].as_array().into_iter().flatten();
+        let is_out = nodes.any(|node| node["name"] == "node-1" && node["restarting"] == true);
+        let is_held = file(&cluster, 1, "held").exists();
+        (is_out && is_held).then_some(()).ok_or(status.to_string())
+    });
+    std::fs::remove_file(file(&cluster, 1, "hold")).expect("it was there");
     wait::until("the round to stop at node-2", ROUND, || {
         let hook = hook(&cluster);
         let stopped = hook["stopped"].as_str().unwrap_or_default();
@@ -151,8 +160,6 @@ fn spooler_controllers_know_a_new_management_server_one_after_the_other() {
     assert!(one_by_one, "{restarts:?}");
     let events = cluster.cli(&["events", "--grep", "shutting down"]);
     let events = events.expect("the events");
-    for node in 1..=3 {
-        let emptied = format!("node-{node} is shutting down");
-        assert!(events.contains(&emptied), "{events}");
-    }
+    // That event would keep a failed restart out of the mail.
+    assert!(!events.contains("is shutting down"), "{events}");
 }

@@ -99,8 +99,11 @@ impl Facts {
             (RestartStep::Returned, Some(_)) => drop(self.restarts.remove(&node)),
             (_, None) => {}
         }
-        // A hook restarts only an application. The event would keep its failure from people.
-        let is_hook = self.active_version >= RecordVersion(7) && self.has_hook_turn(node);
+        // A hook restarts only an application, and these events would keep its failure from people.
+        // The other steps may end a reboot from before the turn.
+        let is_hook = self.active_version >= RecordVersion(7)
+            && matches!(step, RestartStep::Began | RestartStep::Booted)
+            && self.has_hook_turn(node);
         if self.restarts.get(&node) != before.as_ref() && !is_hook {
             let node = self.node_name(node);
             self.event(at, TypedEvent::Restart { node, step }.into(), "");

@@ -89,7 +89,7 @@ pub(super) fn hooks_are_done(cluster: &Cluster) -> Result<(), String> {
         let nodes = hook["nodes"].as_array().expect("a list of nodes");
         hook["under_way"] == false && nodes.len() == NODES.len() && nodes.iter().all(is_current)
     };
-    // Until a machine is back from a hook's restart, the alerts about it are omitted.
+    // Until a machine is back from a hook's restart, it gets no new clients.
     let status = cluster.cli_json(&["status"])?;
     let mut nodes = status["nodes"].as_array().into_iter().flatten();
     if let Some(node) = nodes.find(|node| node["restarting"] == true) {

@@ -52,10 +52,9 @@ fn the_white_papers_haproxy_becomes_the_guides_site() {
     let before = Vec::from_iter(nodes.iter().map(lasting_state));
     assert_eq!(import(first), setup);
     assert_eq!(first.json(&format!("{setup} --yes"))["result"], "unchanged");
-    first.refuses(
-        "ha-cli apply /opt/download/cluster.toml --yes",
-        "on_quorum_loss",
-    );
+    let old = first.shell("ha-cli apply /opt/download/cluster.toml --yes");
+    assert_eq!(old.code, Some(4), "{old:?}");
+    assert!(old.stderr.contains("on_quorum_loss"), "{old:?}");
     first.must("ha-cli config show --output-file /opt/download/cluster.toml");
     assert_eq!(first.json(&format!("{setup} --yes"))["result"], "unchanged");
     for (node, join) in nodes[1..].iter().zip(&joins) {

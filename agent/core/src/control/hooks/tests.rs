@@ -327,6 +327,13 @@ fn a_turn_with_an_action_has_time_for_the_jobs_and_stores_no_drain() {
         assert!(facts.is_restarting(node(i)));
         assert_eq!(facts.events.last_seq() > before, is_announced);
     }
+    // The return may be that from a reboot before the turn, whose alerts it must turn on again.
+    let before = round.state.facts.events.last_seq();
+    round.apply(Command::Restart {
+        node: node(1),
+        step: crate::state::restarts::RestartStep::Returned,
+    });
+    assert!(round.state.facts.events.last_seq() > before);
 
     round.reported.remove(&node(1));
     round.now += 2 * WAIT.as_millis() as u64 - 10;
