@@ -265,6 +265,7 @@ impl<'a> Editor<'a> {
             .cloned()
             .unwrap_or_else(|| bare_problem(&key, event));
         let cause = key_of(&problem.id);
+        let is_relapse = self.alert_with(&key).is_some();
         let accounts_for_it = |alert: &SentAlert| {
             let standing = if alert.conditions.is_empty() {
                 Some(alert.severity)
@@ -274,7 +275,7 @@ impl<'a> Editor<'a> {
             let is_consequence = key.0 != cause.0;
             // The loss of a whole machine is worse than any earlier fault on it.
             let is_same_fault = alert.is_younger(SYMPTOMS_WITHIN, self.m.wall)
-                && !alert.conditions.contains_key(&key)
+                && !is_relapse
                 && (key.0 != ConditionKind::NodeDown || alert.cause == cause);
             // Each critical condition takes another service from the devices.
             let adds_nothing =
