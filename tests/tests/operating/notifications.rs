@@ -250,10 +250,8 @@ fn a_default_channel_reports_quorum_loss_but_not_maintenance() {
 
     cluster.start_agent(first);
     cluster.start_agent(second);
-    alert(&receivers, "node-up", None);
-    // A follower's end waits 15 s for the verdicts of the new owner.
-    std::thread::sleep(Duration::from_secs(5));
     alert(&receivers, "quorum-restored", Some(third));
+    alert(&receivers, "node-up", None);
     let log = cluster.agent_log(third);
     for words in [
         "is going DOWN for maintenance",

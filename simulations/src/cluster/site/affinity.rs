@@ -74,7 +74,11 @@ pub(super) fn on_session(site: &Site, route: Route, accepted_at: u64) {
     // The backends of a profile share one stick table.
     let latest = site.with(|m| m.affinity.latest(route.device));
     // A frozen owner accepted this connection before the device's latest, so it is no move.
-    if latest.is_some_and(|latest| latest.owner != route.owner && latest.opened_at > accepted_at) {
+    if let Some(latest) = latest.filter(|l| l.owner != route.owner && l.opened_at > accepted_at) {
+        // Or two owners have chosen at once, and that on a full disk could not store its choice.
+        if latest.node != route.node && site.machine(latest.owner, |m| m.has(Trouble::FullDisk)) {
+            site.with(|m| m.affinity.unstored.insert(route.device));
+        }
         return;
     }
     let is_new = latest.is_none_or(|latest| latest.node != route.node);

@@ -160,6 +160,9 @@ fn observe_agents(site: &Site) {
         site.with(|m| {
             let machine = &mut m.machines[node];
             if !machine.has(Trouble::Off) {
+                if machine.agent_down_at < Some(now().saturating_sub(TICK)) {
+                    machine.agent_outages.push(now());
+                }
                 machine.agent_down_at = Some(now());
                 machine.restarted_without_agent |=
                     machine.restarted_at >= Some(now() - SEEN_WITHIN);

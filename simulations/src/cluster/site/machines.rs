@@ -114,6 +114,8 @@ pub(super) struct Machine {
     pub restarted_without_agent: bool,
     /// When the machine last ran without its agent.
     pub agent_down_at: Option<u64>,
+    /// When each such time began.
+    pub agent_outages: Vec<u64>,
     /// When its agent last died while it served without quorum.
     pub ended_as_survivor_at: Option<u64>,
     /// When it last owned the VIP as the only voter, and checked the servers, behind a dead port.

@@ -89,7 +89,16 @@ fn is_list_uncertain(site: &Site, end: End, changed_at: u64) -> bool {
     let until = recorded_by.max(back_at.unwrap_or(0) + RECORDED_WITHIN);
     let mut others = site.nodes().filter(|node| *node != end.owner);
     lost_at < changed_at + SHARED_WITHIN
-        || others.any(|node| away_at(site, node, from, until).is_some())
+        || others.any(|node| has_lost_lists(site, node, from, until))
+}
+
+/// An agent that restarts after a failed write loses its memory too.
+fn has_lost_lists(site: &Site, node: usize, from: u64, until: u64) -> bool {
+    let has_restarted = site.machine(node, |m| {
+        let mut outages = m.agent_outages.iter();
+        outages.any(|at| (from..=until).contains(at))
+    });
+    has_restarted || away_at(site, node, from, until).is_some()
 }
 
 /// Call once the site has been repaired for [`RECORDED_WITHIN`].

@@ -1,7 +1,7 @@
 //! Checks that the status and the alerts agree with what the devices experience.
 
 use super::excuses::{self, Excuse};
-use super::machines::Trouble;
+use super::machines::{Episode, Trouble};
 use super::{Site, TICK, now, proxy};
 use ha_core::control::conditions::{Condition, ConditionKind};
 use ha_core::model::Severity;
@@ -109,7 +109,22 @@ fn excuse_for_lost_owner(site: &Site, node: usize) -> Option<Excuse> {
     let has_failed = !site.universe.is_started(owner) || !site.machine(owner, |m| m.is_heard());
     let lost_for = now() - lost_at;
     let was_young = site.with(|m| m.truth.witnessed_for[node]) <= lost_for + ALERTED_AFTER;
-    (has_failed && was_young && lost_for <= ALERTED_AFTER).then_some(excuses::LOST_OWNER)
+    let is_takeover = has_failed && was_young && lost_for <= ALERTED_AFTER;
+    (is_takeover || is_alert_handed_over(site, node)).then_some(excuses::LOST_OWNER)
+}
+
+/// The alert can be the write at which an owner's log fails. That owner then leaves it to the next.
+fn is_alert_handed_over(site: &Site, node: usize) -> bool {
+    /// The handover, and the next owner's confirmation of the outage.
+    const DELAY_MAX: u64 = 6000;
+    let lasted = site.with(|m| m.truth.witnessed_for[node]);
+    let began_at = now() - lasted;
+    let has_filled = |owner| {
+        let is_new = |e: &Episode| e.trouble == Trouble::FullDisk && e.began_at >= began_at;
+        site.with(|m| m.waits.has_answered_since(owner, began_at))
+            && site.machine(owner, |m| m.troubles_since(began_at).any(is_new))
+    };
+    lasted <= ALERTED_AFTER + DELAY_MAX && site.nodes().any(has_filled)
 }
 
 fn has_alert(site: &Site) -> bool {

@@ -146,6 +146,10 @@ impl Waits {
         answers.max_by_key(|(_, at)| *at)
     }
 
+    pub fn has_answered_since(&self, node: usize, since: u64) -> bool {
+        self.answered_at.get(&node) >= Some(&since)
+    }
+
     /// The last claim of the VIP up to that time.
     pub fn claimed_at(&self, until: u64) -> u64 {
         let claim = self.claims.iter().rfind(|at| **at <= until);

@@ -153,13 +153,16 @@ fn the_return_of_quorum_does_not_end_an_outage() {
 }
 
 #[test]
-fn a_follower_ends_its_loss_of_quorum_after_the_verdicts_of_a_new_owner() {
-    let mut site = serving_site();
-    site.has_quorum = false;
-    assert_eq!(site.run(60), ["5 quorum-lost crit"]);
-    site.apply(vip_owner(2, 2, "elected in term 2"));
-    (site.has_quorum, site.follows) = (true, true);
-    assert_eq!(site.run(60), ["15 quorum-restored crit"]);
+fn a_follower_without_a_working_server_awaits_the_verdicts_of_a_new_owner() {
+    for (is_up, end) in [(true, "1"), (false, "15")] {
+        let mut site = serving_site();
+        site.health(1, is_up, "refused");
+        site.has_quorum = false;
+        assert_eq!(site.run(60), ["5 quorum-lost crit"]);
+        site.apply(vip_owner(2, 2, "elected in term 2"));
+        (site.has_quorum, site.follows) = (true, true);
+        assert_eq!(site.run(60), [format!("{end} quorum-restored crit")]);
+    }
 }
 
 #[test]

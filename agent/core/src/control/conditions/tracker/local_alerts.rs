@@ -10,7 +10,8 @@ use crate::base::time::{Instant, outlasting};
 use crate::control::availability::CRITICAL_AFTER;
 use crate::control::conditions::{Condition, ConditionKind, ServerPhase};
 use crate::model::Severity;
-use crate::state::Facts;
+use crate::state::incidents::{ObservedHealth, observed_health_at};
+use crate::state::{Facts, placement};
 use std::time::Duration;
 
 /// Time for a new owner to find and record an outage that persists.
@@ -184,7 +185,8 @@ impl Tracker {
         let has_just_started = now < self.started + self.settles_in();
         let is_unjudged = viewpoint == Viewpoint::Follower
             && now < since + OUTAGE_KNOWN_WITHIN
-            && self.has_new_owner_since_loss(facts);
+            && self.has_new_owner_since_loss(facts)
+            && !self.has_working_server(facts);
         has_just_started || is_searching || is_unjudged || self.seen.iter().any(is_unannounced)
     }
 
@@ -194,6 +196,16 @@ impl Tracker {
         let loss = faults.latest(ConditionKind::QuorumLost, &self.me);
         let both = facts.owner.as_ref().zip(loss);
         both.is_some_and(|(owner, loss)| loss.start < owner.since)
+    }
+
+    /// If so, the clients are served whatever the owner finds on its own machine.
+    fn has_working_server(&self, facts: &Facts) -> bool {
+        let Some(me) = facts.member_named(&self.me) else {
+            return false;
+        };
+        let mut own = placement::on_node(facts, me.id);
+        !facts.is_restarting(me.id)
+            && own.any(|place| observed_health_at(facts, place) == ObservedHealth::Up)
     }
 
     fn persists(&self, key: &Key, announced: Severity, now: Instant, facts: &Facts) -> bool {
