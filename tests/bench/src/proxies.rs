@@ -169,6 +169,7 @@ impl Proxy {
             voter_timeout: None,
             vip_settings: String::new(),
             on_quorum_loss: None,
+            auto_rebalance: None,
             further: String::new(),
             timing: Timing::Lan,
             virtual_ips: vec![format!("{OURS}/8")],

@@ -226,6 +226,7 @@ pub struct Config {
     pub voter_timeout: Option<&'static str>,
     /// `stop` or `serve`.
     pub on_quorum_loss: Option<&'static str>,
+    pub auto_rebalance: Option<bool>,
     /// Addresses with their prefix length; named `print`, `print-2`, ...
     pub virtual_ips: Vec<String>,
     /// Extra TOML lines for each virtual IP.
@@ -282,6 +283,7 @@ impl Config {
             failover_timeout: None,
             voter_timeout: None,
             on_quorum_loss: None,
+            auto_rebalance: None,
             virtual_ips: vec![format!("{VIP4}/24")],
             vip_settings: String::new(),
             frontends: frontends.into_iter().map(frontend).collect(),
@@ -300,6 +302,7 @@ impl Config {
             failover_timeout: None,
             voter_timeout: None,
             on_quorum_loss: None,
+            auto_rebalance: None,
             virtual_ips: vec![format!("{VIP4}/24")],
             vip_settings: String::new(),
             frontends: vec![Frontend {
@@ -343,6 +346,9 @@ impl Config {
         }
         if let Some(policy) = self.on_quorum_loss {
             let _ = writeln!(text, "on_quorum_loss = \"{policy}\"");
+        }
+        if let Some(is_on) = self.auto_rebalance {
+            let _ = writeln!(text, "auto_rebalance = {is_on}");
         }
         if let Some(timeout) = self.voter_timeout {
             let _ = writeln!(text, "voter_timeout = \"{timeout}\"");

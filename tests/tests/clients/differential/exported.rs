@@ -139,8 +139,10 @@ fn round_trip(
     ours: &Machine,
     site: &Site,
 ) -> Result<(Observed, BTreeSet<String>), String> {
-    let config = meaning(&site.text);
     apply(ours, &site.text)?;
+    // The stored text has the name of each secret in place of its value.
+    let stored = cli(ours, &["config", "show"])?;
+    let config = meaning(stored["text"].as_str().expect("a text"));
     wait::try_until(SOON, || match server_states(ours)? {
         found if found.len() == 3 * config.backends.len() => Ok(()),
         found => Err(format!("the agent has only the servers {found:?}")),

@@ -62,7 +62,7 @@ fn every_guide_ends_with_the_status_ok() {
             (check.code == Some(0)).then_some(()).ok_or(check.text())
         });
         if guide == "PaperCut" {
-            nodes[0].must("ha-cli status | grep 'server-node-2.*passive'");
+            nodes[0].must("ha-cli status | grep 'Server on node-2.*passive'");
             let on_terminal = nodes[0].must("NO_COLOR=1 script -qec 'ha-cli status' /dev/null");
             let fits = on_terminal.lines().all(|line| line.chars().count() <= 120);
             assert!(fits && on_terminal.contains("passive"), "{on_terminal}");

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use ha_tests::client::{Session, connect_from, many};
-use ha_tests::cluster::{Cluster, Plan};
+use ha_tests::cluster::{Cluster, Plan, Timing};
 use ha_tests::require_root;
 use ha_tests::scenario::SOON;
 use ha_tests::system::System;
@@ -12,6 +12,14 @@ use super::WebUi;
 use super::patching::start;
 
 const DEVICES: u32 = 30;
+
+/// An automatic rebalancing would replace the offers and the notice.
+fn start_without_automatic_rebalancing() -> Cluster {
+    let mut plan = Plan::beside_others();
+    plan.config.timing = Timing::Wan;
+    plan.config.auto_rebalance = Some(false);
+    Cluster::start(plan)
+}
 
 /// Lets each device connect, and returns how many reached each server that has any.
 fn spread(cluster: &Cluster) -> Vec<usize> {
@@ -29,7 +37,7 @@ fn spread(cluster: &Cluster) -> Vec<usize> {
 #[ignore = "end-to-end test: use tests/run"]
 fn a_patch_day_ends_with_an_even_spread_and_no_job_is_cut() {
     require_root!();
-    let cluster = start();
+    let cluster = start_without_automatic_rebalancing();
     let launcher = cluster.cli_launcher(1);
     let as_text = |words: &[&str]| {
         let line = launcher
@@ -92,7 +100,7 @@ fn a_patch_day_ends_with_an_even_spread_and_no_job_is_cut() {
 #[ignore = "end-to-end test: use tests/run"]
 fn an_operator_rebalances_after_return() {
     require_root!("chromium", "chromedriver", "curl");
-    let cluster = start();
+    let cluster = start_without_automatic_rebalancing();
     cluster.cli(&["patch", "node-3"]).expect("an empty node");
     spread(&cluster);
     let ui = WebUi::start(&cluster);
