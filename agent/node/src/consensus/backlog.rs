@@ -140,8 +140,9 @@ impl<R: Runtime> Consensus<R> {
         let max = applied.facts.config.bindings_max;
         self.backlog
             .update(|data| data.bindings.bind(batch, &applied.stick, max, now));
-        // A former owner has a leader that commits them at once.
-        if !self.carry_over().former_owner.is_finishing() {
+        // A former owner has a leader that commits them at once. After a failed write, it no longer
+        // learns who that is.
+        if !self.carry_over().former_owner.is_finishing() || self.has_storage_failed() {
             let mut data = self.backlog.lock();
             data.unshared.bind(batch, &applied.stick, max, now);
             self.backlog.has_unshared.notify_one();
