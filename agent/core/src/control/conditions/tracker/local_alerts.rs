@@ -9,9 +9,10 @@ use super::{
 use crate::base::time::{Instant, outlasting};
 use crate::control::availability::CRITICAL_AFTER;
 use crate::control::conditions::{Condition, ConditionKind, ServerPhase};
-use crate::model::Severity;
+use crate::model::{AdminState, Severity};
+use crate::state::Facts;
 use crate::state::incidents::{ObservedHealth, observed_health_at};
-use crate::state::{Facts, placement};
+use crate::state::placement::{self, Placement};
 use std::time::Duration;
 
 /// Time for a new owner to find and record an outage that persists.
@@ -186,7 +187,7 @@ impl Tracker {
         let is_unjudged = viewpoint == Viewpoint::Follower
             && now < since + OUTAGE_KNOWN_WITHIN
             && self.has_new_owner_since_loss(facts)
-            && !self.has_working_server(facts);
+            && !self.has_working_servers(facts);
         has_just_started || is_searching || is_unjudged || self.seen.iter().any(is_unannounced)
     }
 
@@ -199,13 +200,16 @@ impl Tracker {
     }
 
     /// If so, the clients are served whatever the owner finds on its own machine.
-    fn has_working_server(&self, facts: &Facts) -> bool {
+    fn has_working_servers(&self, facts: &Facts) -> bool {
         let Some(me) = facts.member_named(&self.me) else {
             return false;
         };
-        let mut own = placement::on_node(facts, me.id);
-        !facts.is_restarting(me.id)
-            && own.any(|place| observed_health_at(facts, place) == ObservedHealth::Up)
+        let is_in_service = |place: Placement<'_>| {
+            facts.effective_admin(place.id, place.node_id()).state == AdminState::Ready
+                && observed_health_at(facts, place) == ObservedHealth::Up
+        };
+        let mut own = placement::on_node(facts, me.id).peekable();
+        !facts.is_restarting(me.id) && own.peek().is_some() && own.all(is_in_service)
     }
 
     fn persists(&self, key: &Key, announced: Severity, now: Instant, facts: &Facts) -> bool {
