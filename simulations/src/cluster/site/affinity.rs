@@ -75,8 +75,9 @@ pub(super) fn on_session(site: &Site, route: Route, accepted_at: u64) {
     let latest = site.with(|m| m.affinity.latest(route.device));
     // A frozen owner accepted this connection before the device's latest, so it is no move.
     if let Some(latest) = latest.filter(|l| l.owner != route.owner && l.opened_at > accepted_at) {
-        // Or two owners have chosen at once, and that on a full disk could not store its choice.
-        if latest.node != route.node && site.machine(latest.owner, |m| m.has(Trouble::FullDisk)) {
+        // Or two owners have chosen at the same moment, and that on a full disk cannot ask the log.
+        let is_concurrent = latest.node != route.node && now() < latest.opened_at + TICK;
+        if is_concurrent && site.machine(latest.owner, |m| m.has(Trouble::FullDisk)) {
             site.with(|m| m.affinity.unstored.insert(route.device));
         }
         return;

@@ -1,7 +1,7 @@
 //! Records the outage history with the product's observer, and compares it with the devices' view.
 
 use super::bounds::Cause;
-use super::machines::{Machine, Trouble};
+use super::machines::{Episode, Machine, Trouble};
 use super::services::State;
 use super::{Site, TICK, excuses, now};
 use crate::cluster::machine::Running;
@@ -164,7 +164,8 @@ fn is_first_connect_pending(site: &Site, at: u64, failed_at: u64) -> bool {
 }
 
 /// Whether the VIP has returned behind a firewall, and the first connect since then has not timed out
-/// by `at`. An agent that started after its application had stopped knows of no closed port.
+/// by `at`. An agent that started after its application had stopped knows of no closed port. A machine
+/// that has lost power since is as silent as a firewall.
 fn is_connect_after_return_pending(site: &Site, at: u64, failed_at: u64) -> bool {
     let connect_timeout = millis(site.setup.config.backends[0].connect_timeout);
     let claimed_at = site.with(|m| m.waits.claimed_at(at));
@@ -187,7 +188,17 @@ fn is_connect_after_return_pending(site: &Site, at: u64, failed_at: u64) -> bool
         troubles.any(|e| matches!(e.trouble, Trouble::Off | Trouble::TakenOut))
     };
     let misleads = |machine: &Machine| has_missed_stop(machine) && !is_absent(machine);
-    site.setup.has_firewall && has_returned && site.with(|m| m.machines.iter().any(misleads))
+    let has_lost_other_server = |node: usize| {
+        let is_loss =
+            |e: &Episode| e.trouble == Trouble::Off && (claimed_at..=at).contains(&e.began_at);
+        let is_out = |e: &Episode| e.trouble == Trouble::TakenOut && e.began_at <= at;
+        let is_owner = site.with(|m| m.waits.has_claimed_at(node, claimed_at));
+        site.machine(node, |m| {
+            m.troubles_since(claimed_at).any(is_loss) && !m.troubles_since(at).any(is_out)
+        }) && !is_owner
+    };
+    let is_hidden = site.setup.has_firewall && site.with(|m| m.machines.iter().any(misleads));
+    has_returned && (is_hidden || site.nodes().any(has_lost_other_server))
 }
 
 /// Runs after the events, because a node may date an outage back.

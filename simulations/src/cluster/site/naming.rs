@@ -69,8 +69,14 @@ fn absences(machine: &Machine, from: u64, until: u64) -> impl Iterator<Item = &E
     troubles.filter(|e| matches!(e.trouble, Off | AgentCrashed | Frozen | Unplugged))
 }
 
+/// An agent that restarts after a failed write is away too.
 fn away_at(site: &Site, node: usize, from: u64, until: u64) -> Option<u64> {
-    site.machine(node, |m| absences(m, from, until).map(|e| e.began_at).min())
+    site.machine(node, |m| {
+        let exits = m.agent_outages.iter().copied();
+        let exits = exits.filter(|at| (from..=until).contains(at));
+        let failures = absences(m, from, until).map(|e| e.began_at);
+        failures.chain(exits).min()
+    })
 }
 
 /// Whether the list of the job's node could be wrong or lost: the job began or ended at `changed_at`,
@@ -89,16 +95,7 @@ fn is_list_uncertain(site: &Site, end: End, changed_at: u64) -> bool {
     let until = recorded_by.max(back_at.unwrap_or(0) + RECORDED_WITHIN);
     let mut others = site.nodes().filter(|node| *node != end.owner);
     lost_at < changed_at + SHARED_WITHIN
-        || others.any(|node| has_lost_lists(site, node, from, until))
-}
-
-/// An agent that restarts after a failed write loses its memory too.
-fn has_lost_lists(site: &Site, node: usize, from: u64, until: u64) -> bool {
-    let has_restarted = site.machine(node, |m| {
-        let mut outages = m.agent_outages.iter();
-        outages.any(|at| (from..=until).contains(at))
-    });
-    has_restarted || away_at(site, node, from, until).is_some()
+        || others.any(|node| away_at(site, node, from, until).is_some())
 }
 
 /// Call once the site has been repaired for [`RECORDED_WITHIN`].

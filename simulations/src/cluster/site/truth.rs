@@ -113,18 +113,22 @@ fn excuse_for_lost_owner(site: &Site, node: usize) -> Option<Excuse> {
     (is_takeover || is_alert_handed_over(site, node)).then_some(excuses::LOST_OWNER)
 }
 
-/// The alert can be the write at which an owner's log fails. That owner then leaves it to the next.
+/// An owner can fail just as its alert is due, also because that write fills its disk. The next
+/// owner then sends the alert.
 fn is_alert_handed_over(site: &Site, node: usize) -> bool {
     /// The handover, and the next owner's confirmation of the outage.
     const DELAY_MAX: u64 = 6000;
     let lasted = site.with(|m| m.truth.witnessed_for[node]);
     let began_at = now() - lasted;
-    let has_filled = |owner| {
+    let has_just_moved = now() <= site.with(|m| m.waits.claimed_at(now())) + DELAY_MAX;
+    let has_failed = |owner| {
         let is_new = |e: &Episode| e.trouble == Trouble::FullDisk && e.began_at >= began_at;
+        let has_filled = site.machine(owner, |m| m.troubles_since(began_at).any(is_new));
+        let is_lost = !site.universe.is_started(owner) || !site.machine(owner, |m| m.is_heard());
         site.with(|m| m.waits.has_answered_since(owner, began_at))
-            && site.machine(owner, |m| m.troubles_since(began_at).any(is_new))
+            && (has_filled || (is_lost && has_just_moved))
     };
-    lasted <= ALERTED_AFTER + DELAY_MAX && site.nodes().any(has_filled)
+    lasted <= ALERTED_AFTER + DELAY_MAX && site.nodes().any(has_failed)
 }
 
 fn has_alert(site: &Site) -> bool {

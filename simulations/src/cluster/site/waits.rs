@@ -30,8 +30,8 @@ pub(super) struct Waits {
     /// When the devices could last reach each node at the VIP.
     answered_at: BTreeMap<usize, u64>,
     is_vip_up: bool,
-    /// When each owner began to answer for the VIP, oldest first.
-    claims: Vec<u64>,
+    /// The node that began to answer for the VIP at each time.
+    claims: BTreeMap<u64, usize>,
     owner_lacks_ports: bool,
     /// The owner has released the VIP since the last tick, and may have it again.
     was_released: bool,
@@ -152,8 +152,12 @@ impl Waits {
 
     /// The last claim of the VIP up to that time.
     pub fn claimed_at(&self, until: u64) -> u64 {
-        let claim = self.claims.iter().rfind(|at| **at <= until);
-        claim.copied().unwrap_or_default()
+        let claim = self.claims.range(..=until).next_back();
+        claim.map_or(0, |(at, _)| *at)
+    }
+
+    pub fn has_claimed_at(&self, node: usize, at: u64) -> bool {
+        self.claims.get(&at) == Some(&node)
     }
 
     pub const fn moved_at(&self) -> u64 {
@@ -376,8 +380,8 @@ fn follow_owner(site: &Site, has_quorum: bool) {
         site.with(|m| m.waits.owner = None);
     }
     site.with(|m| {
-        if owner.is_some() && owner != m.waits.owner {
-            m.waits.claims.push(now());
+        if let Some(node) = owner.filter(|_| owner != m.waits.owner) {
+            m.waits.claims.insert(now(), node);
         }
         let was_interrupted =
             std::mem::take(&mut m.waits.was_released) || m.waits.owner_lacks_ports;
