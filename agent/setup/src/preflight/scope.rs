@@ -59,7 +59,7 @@ pub(super) fn check(context: &PreflightContext) -> Vec<Finding> {
     }
 }
 
-/// The warnings of [`check`], for a node that has just learned its cluster's configuration.
+/// The warnings of `check`, for a node that has just learned its cluster's configuration.
 pub fn warnings(config: &AgentConfig, cluster: &ClusterConfig) -> Vec<Finding> {
     let found = compare_node(config, cluster).unwrap_or_default();
     found.lost.iter().map(warning).collect()
