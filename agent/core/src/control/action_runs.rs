@@ -198,7 +198,7 @@ fn begin<'a>(
     let action = incident.action(facts)?;
     let runners = runners(facts, when, action, Some(subject), reported);
     if let Some((node, place)) = failed_server(facts, when, subject)
-        && is_service_action(facts, action, reported)
+        && is_service_action(facts, when, action, reported)
     {
         // After the server's return, the action would restart a healthy service.
         let is_for_fault = incident.cause.event == SERVER_DOWN && !incident.undo;
@@ -234,10 +234,13 @@ fn failed_server<'a>(
 
 fn is_service_action<'a>(
     facts: &Facts,
+    when: &Trigger,
     action: &str,
     reported: impl Fn(NodeId) -> Option<&'a ActionReport>,
 ) -> bool {
-    let reports = facts.members.keys().copied().filter_map(reported);
+    let members = facts.members.keys().copied();
+    let selected = members.filter(|node| has_label(facts, when, *node));
+    let reports = selected.filter_map(reported);
     let mut offers = reports.filter_map(|report| report.offers.get(action));
     offers.any(|offer| offer.is_service)
 }
@@ -282,7 +285,7 @@ pub fn runners<'a>(
     if let Some((node, _)) = subject.and_then(|subject| failed_server(facts, when, subject)) {
         able.sort_by_key(|(m, ..)| m.id != node);
         // On any other node, the action would restart a healthy service.
-        if is_service_action(facts, action, &reported) {
+        if is_service_action(facts, when, action, &reported) {
             able.retain(|(m, ..)| m.id == node);
         }
     }
