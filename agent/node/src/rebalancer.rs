@@ -9,9 +9,8 @@ use crate::sticky_writer::LogBinder;
 use ha_core::base::id::Epoch;
 use ha_core::base::sync::lock;
 use ha_core::base::time::Timestamp;
-use ha_core::control::emptying::OpenSession;
 use ha_core::control::rebalance::{
-    Planner, Remaining, Round, automatic, round_pause, spare_arrivals,
+    Planner, Remaining, Round, automatic, keep_wholly_idle, round_pause, spare_arrivals,
 };
 use ha_core::routing::spread::Spread;
 use ha_core::routing::view::View;
@@ -208,16 +207,4 @@ impl Rebalancer {
             env.clock.sleep(pause).await;
         }
     }
-}
-
-/// Drops the sessions of each client that has further ones among the `open`, such as a UDP flow.
-fn keep_wholly_idle(idle: &mut Vec<OpenSession>, open: &[IpAddr]) {
-    let mut others: BTreeMap<IpAddr, isize> = BTreeMap::new();
-    for client in open {
-        *others.entry(*client).or_default() += 1;
-    }
-    for session in idle.iter() {
-        *others.entry(session.connection.client.ip()).or_default() -= 1;
-    }
-    idle.retain(|session| others[&session.connection.client.ip()] <= 0);
 }

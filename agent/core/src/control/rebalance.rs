@@ -6,6 +6,8 @@
 pub mod automatic;
 mod connections;
 
+pub use connections::keep_wholly_idle;
+
 use crate::base::id::ServerId;
 use crate::base::network::mask;
 use crate::base::time::{Instant, Timestamp, outlasting};

@@ -140,9 +140,12 @@ fn round_trip(
     site: &Site,
 ) -> Result<(Observed, BTreeSet<String>), String> {
     apply(ours, &site.text)?;
+    let mut config = meaning(&site.text);
     // The stored text has the name of each secret in place of its value.
-    let stored = cli(ours, &["config", "show"])?;
-    let config = meaning(stored["text"].as_str().expect("a text"));
+    if site.text.contains("secret_value") {
+        let stored = cli(ours, &["config", "show"])?;
+        config = meaning(stored["text"].as_str().expect("a text"));
+    }
     wait::try_until(SOON, || match server_states(ours)? {
         found if found.len() == 3 * config.backends.len() => Ok(()),
         found => Err(format!("the agent has only the servers {found:?}")),

@@ -44,3 +44,15 @@ fn has_moved(
     let is_same = entry.server == place.id || (is_shared && place.address() == Some(entry.host));
     Some(!is_same)
 }
+
+/// Drops the sessions of each client that has further ones among the `open`, such as a UDP flow.
+pub fn keep_wholly_idle(idle: &mut Vec<OpenSession>, open: &[IpAddr]) {
+    let mut others: BTreeMap<IpAddr, isize> = BTreeMap::new();
+    for client in open {
+        *others.entry(*client).or_default() += 1;
+    }
+    for session in idle.iter() {
+        *others.entry(session.connection.client.ip()).or_default() -= 1;
+    }
+    idle.retain(|session| others[&session.connection.client.ip()] <= 0);
+}

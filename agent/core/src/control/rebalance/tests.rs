@@ -440,27 +440,38 @@ fn a_rebalancing_completes_beside_devices_that_are_always_connected() {
     assert_eq!(site.end(), Some(RebalanceEnd::Complete));
 }
 
-#[test]
-fn only_on_request_do_connected_clients_move_and_lose_their_idle_connections() {
+fn idle_session(site: &Site, number: usize) -> OpenSession {
     use crate::control::emptying::{Path, SessionState};
 
+    let (vip, client) = (([10, 0, 0, 100], 1), (device(1, number), 40_000));
+    OpenSession {
+        connection: ClientConnection::new(vip.into(), client.into()),
+        path: Path::Proxy,
+        server: Some(site.id("a", 1)),
+        began: None,
+        state: SessionState::Idle,
+        bytes_in: 0,
+        progress: 0,
+    }
+}
+
+#[test]
+fn only_on_request_do_connected_clients_move_and_lose_their_idle_connections() {
     for (closes_idle, hosts, kept) in [(false, [9, 0, 0], 4), (true, [5, 2, 2], 0)] {
         let mut site = Site::new([9, 0, 0], |_| {});
         site.closes_idle = closes_idle;
         site.busy = (0..9).map(|number| device(1, number)).collect();
         // The other five have a job.
-        for number in 0..4 {
-            let (vip, client) = (([10, 0, 0, 100], 1), (device(1, number), 40_000));
-            site.idle.push(OpenSession {
-                connection: ClientConnection::new(vip.into(), client.into()),
-                path: Path::Proxy,
-                server: Some(site.id("a", 1)),
-                began: None,
-                state: SessionState::Idle,
-                bytes_in: 0,
-                progress: 0,
-            });
-        }
+        site.idle = Vec::from_iter((0..4).map(|number| idle_session(&site, number)));
         assert_eq!((site.rebalance(), site.idle.len()), (hosts, kept));
     }
+}
+
+#[test]
+fn a_client_with_a_udp_flow_beside_its_idle_connection_is_not_idle() {
+    let site = Site::new([2, 0, 0], |_| {});
+    let mut idle = vec![idle_session(&site, 0), idle_session(&site, 1)];
+    keep_wholly_idle(&mut idle, &[device(1, 0), device(1, 1), device(1, 1)]);
+    let clients = Vec::from_iter(idle.iter().map(|s| s.connection.client.ip()));
+    assert_eq!(clients, [device(1, 0)]);
 }

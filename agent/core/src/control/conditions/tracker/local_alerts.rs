@@ -9,10 +9,10 @@ use super::{
 use crate::base::time::{Instant, outlasting};
 use crate::control::availability::CRITICAL_AFTER;
 use crate::control::conditions::{Condition, ConditionKind, ServerPhase};
-use crate::model::{AdminState, Severity};
-use crate::state::Facts;
-use crate::state::incidents::{ObservedHealth, observed_health_at};
-use crate::state::placement::{self, Placement};
+use crate::model::Severity;
+use crate::routing::view::Routes;
+use crate::state::overlay::Overlay;
+use crate::state::{Facts, placement};
 use std::time::Duration;
 
 /// Time for a new owner to find and record an outage that persists.
@@ -204,12 +204,10 @@ impl Tracker {
         let Some(me) = facts.member_named(&self.me) else {
             return false;
         };
-        let is_in_service = |place: Placement<'_>| {
-            facts.effective_admin(place.id, place.node_id()).state == AdminState::Ready
-                && observed_health_at(facts, place) == ObservedHealth::Up
-        };
+        let usabilities = Routes::from_facts(facts, &Overlay::default()).usabilities();
         let mut own = placement::on_node(facts, me.id).peekable();
-        !facts.is_restarting(me.id) && own.peek().is_some() && own.all(is_in_service)
+        own.peek().is_some()
+            && own.all(|place| usabilities.get(&place.id).is_some_and(|u| u.works()))
     }
 
     fn persists(&self, key: &Key, announced: Severity, now: Instant, facts: &Facts) -> bool {
