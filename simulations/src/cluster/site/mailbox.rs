@@ -107,14 +107,17 @@ fn machine_of<'a>(facts: &'a Facts, subject: &str) -> Option<&'a str> {
 pub(super) fn check_faults(site: &Site) {
     let senders = BTreeSet::from_iter(site.nodes().filter(|node| can_send(site, *node)));
     for node in site.nodes().filter(|_| site.setup.has_mail()) {
+        let agent = site.universe.running(node);
+        let has_failed_log = agent.is_some_and(|agent| agent.consensus.has_storage_failed());
         let verdict = site.with(|m| {
             let fault = &mut m.mailbox.faults[node];
             let machine = &m.machines[node];
             let is_planned = machine.has(Trouble::TakenOut) || machine.has(Trouble::Restarting);
             if is_planned || !machine.has_server_trouble() {
                 *fault = Fault::default();
-                // The warning about a node without its agent stays open, and covers its servers.
-                if now() > machine.up_by && !machine.has(Trouble::AgentCrashed) {
+                // The warning about a node without its agent or its log stays open, and covers its
+                // servers.
+                if now() > machine.up_by && !machine.has(Trouble::AgentCrashed) && !has_failed_log {
                     m.mailbox.recovered.insert(node);
                 }
                 return None;

@@ -123,6 +123,13 @@ impl CheckRun {
         self.health = ServerHealth::settled(&self.check, up);
     }
 
+    /// Lets a single pass bring up a server that is down.
+    pub fn doubt_failure(&mut self) {
+        if !self.health.is_up() {
+            self.health = ServerHealth::starting(&self.check, InitState::Down);
+        }
+    }
+
     fn spread(&mut self, interval: Duration) -> Duration {
         if self.check.spread == 0 {
             return interval;

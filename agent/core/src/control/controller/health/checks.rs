@@ -23,7 +23,7 @@ use crate::control::warm_up::Warmth;
 use crate::model::check::{
     CheckKind, CheckResult, CheckRun, CheckStatus, HealthReason, Probe, ProbeOrigin,
 };
-use crate::model::{AgentCheck, Check};
+use crate::model::{AgentCheck, Check, InitState};
 use crate::state::command::{Command, HealthChange};
 use crate::state::placement::Placement;
 use crate::state::{Facts, HealthRecord, placement};
@@ -62,7 +62,9 @@ impl Checks {
     /// Starts again from the replicated health, on the node `me`, and keeps the counters.
     ///
     /// A server that was never down has no replicated health. As in HAProxy, its first check decides
-    /// after a start. After a failover or a re-election, it needs `fall` failures.
+    /// after a start. After a failover or a re-election, it needs `fall` failures. The first check
+    /// after a start also decides on a server that is down, because a full disk may have kept its
+    /// recovery out of the log.
     pub fn restart(&mut self, me: NodeId, facts: &Facts, learned: &HealthTimes, now: Instant) {
         *self = Checks {
             counts: std::mem::take(&mut self.counts),
@@ -70,11 +72,14 @@ impl Checks {
             follows_checks: self.follows_checks,
             ..Checks::taking_over(facts, learned, now)
         };
-        if self.follows_checks {
-            for (id, watched) in &mut self.watched {
-                if watched.verdict.is_up() && !facts.in_maintenance(*id) {
-                    watched.here.settle(true);
-                }
+        for (place, _) in checked(facts).filter(|(place, _)| !facts.in_maintenance(place.id)) {
+            let Some(watched) = self.watched.get_mut(&place.id) else {
+                continue;
+            };
+            if self.follows_checks && watched.verdict.is_up() {
+                watched.here.settle(true);
+            } else if !self.follows_checks && place.server.init_state != InitState::FullyDown {
+                watched.here.doubt_failure();
             }
         }
     }

@@ -21,7 +21,7 @@ pub fn handover(cx: &Context<'_>, now: Instant) -> Option<(NodeId, HandoverReaso
             .get(&me)
             .filter(|drain| drain.ended == Some(DrainEnd::Deadline))?;
         let to = successor::choose(cx, Urgency::Planned)?;
-        return Some((to, HandoverReason::Drained));
+        return (!successor::may_lack_beacon(cx, now, to)).then_some((to, HandoverReason::Drained));
     }
     if !is_reluctant(cx, now) {
         return None;

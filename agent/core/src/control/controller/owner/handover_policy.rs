@@ -81,6 +81,7 @@ impl HandoverPolicy {
             .filter(|a| a.state == AdminState::Maintenance)
         {
             let to = successor::choose(cx, Urgency::Needed);
+            let to = to.filter(|to| !successor::may_lack_beacon(cx, now, *to));
             let (who, node) = (order.by.clone(), cx.facts.node_name(cx.settings.me));
             return to.map(|to| (Some(to), HandoverReason::Administrative { who, node }));
         } else if let Some((to, reason)) = early_handover(cx, now) {

@@ -49,6 +49,12 @@ impl Evidence {
             watched.insert(leader);
         }
         watched.extend(late_members(cx));
+        // An elected survivor must find the unreachable nodes again, but their silence goes on.
+        if cx.answers_for_vip() {
+            let silent = self.silences.keys().copied();
+            let is_member = |node: &NodeId| cx.facts.members.contains_key(node);
+            watched.extend(silent.filter(|node| is_member(node) && cx.report_of(*node).is_none()));
+        }
         self.silences.retain(|node, _| watched.contains(node));
         for &node in &watched {
             let since = missed_since(cx, now, node).max(self.runs_since).min(now);
