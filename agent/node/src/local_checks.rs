@@ -174,8 +174,12 @@ impl LocalChecks {
                     || local
                         .is_some_and(|old| old.is_unproven || old.run.check().kind != check.kind);
                 let (init, seed) = (place.server.init_state, u64::from(place.id.0));
+                let mut run = CheckRun::new(check, known, init, now, seed);
+                if local.is_none() {
+                    run.doubt_failure(init);
+                }
                 let local = LocalServer {
-                    run: CheckRun::new(check, known, init, now, seed),
+                    run,
                     quick_probe_at: now,
                     is_listening: None,
                     failing: None,

@@ -123,9 +123,10 @@ impl CheckRun {
         self.health = ServerHealth::settled(&self.check, up);
     }
 
-    /// Lets a single pass bring up a server that is down.
-    pub fn doubt_failure(&mut self) {
-        if !self.health.is_up() {
+    /// Lets a single pass bring up a server that is down. Call it after a start of the agent, because
+    /// a full disk may have kept the server's recovery out of the log.
+    pub fn doubt_failure(&mut self, init: InitState) {
+        if !self.health.is_up() && init != InitState::FullyDown {
             self.health = ServerHealth::starting(&self.check, InitState::Down);
         }
     }

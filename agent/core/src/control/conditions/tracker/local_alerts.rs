@@ -206,7 +206,8 @@ impl Tracker {
         };
         let usabilities = Routes::from_facts(facts, &Overlay::default()).usabilities();
         let mut own = placement::on_node(facts, me.id).peekable();
-        own.peek().is_some()
+        !facts.is_restarting(me.id)
+            && own.peek().is_some()
             && own.all(|place| usabilities.get(&place.id).is_some_and(|u| u.works()))
     }
 

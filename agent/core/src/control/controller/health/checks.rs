@@ -23,7 +23,7 @@ use crate::control::warm_up::Warmth;
 use crate::model::check::{
     CheckKind, CheckResult, CheckRun, CheckStatus, HealthReason, Probe, ProbeOrigin,
 };
-use crate::model::{AgentCheck, Check, InitState};
+use crate::model::{AgentCheck, Check};
 use crate::state::command::{Command, HealthChange};
 use crate::state::placement::Placement;
 use crate::state::{Facts, HealthRecord, placement};
@@ -62,9 +62,7 @@ impl Checks {
     /// Starts again from the replicated health, on the node `me`, and keeps the counters.
     ///
     /// A server that was never down has no replicated health. As in HAProxy, its first check decides
-    /// after a start. After a failover or a re-election, it needs `fall` failures. The first check
-    /// after a start also decides on a server that is down, because a full disk may have kept its
-    /// recovery out of the log.
+    /// after a start. After a failover or a re-election, it needs `fall` failures.
     pub fn restart(&mut self, me: NodeId, facts: &Facts, learned: &HealthTimes, now: Instant) {
         *self = Checks {
             counts: std::mem::take(&mut self.counts),
@@ -78,8 +76,8 @@ impl Checks {
             };
             if self.follows_checks && watched.verdict.is_up() {
                 watched.here.settle(true);
-            } else if !self.follows_checks && place.server.init_state != InitState::FullyDown {
-                watched.here.doubt_failure();
+            } else if !self.follows_checks {
+                watched.here.doubt_failure(place.server.init_state);
             }
         }
     }
