@@ -245,7 +245,7 @@ impl<R: Runtime> Reporter<R> {
         let former_owner = &self.consensus.carry_over().former_owner;
         self.driver.ask(is_needed).await == Some(true)
             || former_owner.has_jobs()
-            || (former_owner.has_connections() && !can_restart)
+            || (!can_restart && (former_owner.is_finishing() || former_owner.has_paused_jobs()))
     }
 
     fn publish(&self, found: &SelfCheckResult) {

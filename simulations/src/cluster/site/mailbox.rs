@@ -103,12 +103,19 @@ fn machine_of<'a>(facts: &'a Facts, subject: &str) -> Option<&'a str> {
     Some(&facts.member_named(name).or_else(host)?.name)
 }
 
+fn is_announced_as_down(site: &Site, node: usize) -> bool {
+    let key = (ConditionKind::NodeDown, format!("node-{node}"));
+    let leader = site.universe.leader();
+    leader.is_some_and(|(_, leader)| leader.consensus.facts().announced(&key).is_some())
+}
+
 /// Demands a message about each server that has failed for a minute. Runs at every tick.
 pub(super) fn check_faults(site: &Site) {
     let senders = BTreeSet::from_iter(site.nodes().filter(|node| can_send(site, *node)));
     for node in site.nodes().filter(|_| site.setup.has_mail()) {
         let agent = site.universe.running(node);
         let has_failed_log = agent.is_some_and(|agent| agent.consensus.has_storage_failed());
+        let is_lost = has_failed_log && is_announced_as_down(site, node);
         let verdict = site.with(|m| {
             let fault = &mut m.mailbox.faults[node];
             let machine = &m.machines[node];
@@ -117,7 +124,7 @@ pub(super) fn check_faults(site: &Site) {
                 *fault = Fault::default();
                 // The warning about a node without its agent or its log stays open, and covers its
                 // servers.
-                if now() > machine.up_by && !machine.has(Trouble::AgentCrashed) && !has_failed_log {
+                if now() > machine.up_by && !machine.has(Trouble::AgentCrashed) && !is_lost {
                     m.mailbox.recovered.insert(node);
                 }
                 return None;

@@ -45,9 +45,9 @@
 //! 6 | A survivor serves, has the log and can write, and did not claim during a handover. | `Forced`, to the survivor | `successor`
 //! 7 | The leader is a witness, is ineligible, or reaches no host. | `Forced`, and later `LastResort` | `handover_policy`
 //! 7 | The owner has run out of sockets, and no owner has moved for that within an hour. Until then it counts as eligible here. | `Forced` | `shortage`
-//! 8 | The leader is in maintenance. | `Needed` | `handover_policy`
+//! 8 | The leader is in maintenance, and its successor has read a beacon. | `Needed` | `handover_policy`
 //! 9 | The leader is emptying its machine, its connections would survive the move, and its successor has read a beacon. | `Planned` | `handover_policy`
-//! 9 | The drain of a failover-only owner has expired. | `Planned` | `application`
+//! 9 | The drain of a failover-only owner has expired, and its successor has read a beacon. | `Planned` | `application`
 //! 9 | The leader was elected while warming up or drained, and its successor serves better. | `Forced` | `application`
 //! 10 | Failback is due. | `Optional`, to the preferred node | `handover_policy`
 //!

@@ -68,14 +68,17 @@ impl FormerOwner {
         matches!(state.stage, Stage::Releasing | Stage::Finishing) && !state.is_paused
     }
 
-    /// The same, or such connections are paused and may yet continue.
-    pub(crate) fn has_connections(&self) -> bool {
-        matches!(lock(&self.state).stage, Stage::Releasing | Stage::Finishing)
-    }
-
     /// Whether one of those connections is delivering a job.
     pub fn has_jobs(&self) -> bool {
         self.is_finishing() && lock(&self.state).has_jobs
+    }
+
+    /// Whether a job has paused with the loss of the VIP, and may yet continue.
+    pub(crate) fn has_paused_jobs(&self) -> bool {
+        let state = lock(&self.state);
+        matches!(state.stage, Stage::Releasing | Stage::Finishing)
+            && state.is_paused
+            && state.has_jobs
     }
 
     /// Whether those connections have had all their time.

@@ -90,7 +90,9 @@ pub fn may_lack_beacon(cx: &Context<'_>, now: Instant, to: NodeId) -> bool {
     let read_within = SegmentTiming::of(cx.settings.failover_timeout).round * 5 / 2;
     let resumed_at = cx.term.links.resumed_at(to);
     let has_just_returned = resumed_at.is_some_and(|at| now < at + read_within);
-    cx.survival.is_possible() && (has_just_returned || cx.survival.is_newly_elected(now))
+    // Without the VIP, this node sends no owner's beacon to wait for.
+    let sends_beacons = cx.survival.is_possible() && cx.ownership.holding().is_some();
+    sends_beacons && (has_just_returned || cx.survival.is_newly_elected(now))
 }
 
 /// Whether no answer of `to` to a `Lease` is overdue. A handover to a node that has just died stops

@@ -48,7 +48,8 @@ impl Checks {
         }
         let health = watched.here.health();
         report.status = health.to_string();
-        report.is_recovering = !health.is_up() && !health.is_fully_down();
+        let has_result = report.result.is_some();
+        report.is_recovering = has_result && !health.is_up() && !health.is_fully_down();
         report.last = match watched.skipped.as_ref().or(watched.here.last()) {
             Some(last) => last.to_string().chars().take(SHOWN_MAX).collect(),
             None => "INI".to_owned(),
