@@ -23,3 +23,6 @@ pub mod verdict;
 pub mod vip_moves;
 
 pub use call_error::CallError;
+
+/// The largest request that the Control API accepts, in bytes.
+pub const REQUEST_MAX: usize = 4 << 20;

@@ -117,6 +117,10 @@ pub fn of_service(status: &StatusReply, frontend: &FrontendStatus) -> Label {
         (_, "hung") => Label(Tone::Bad, "Hung"),
         (_, "vip-unreachable") => Label(Tone::Bad, "Unreachable"),
         ("FULL", _) => Label(Tone::Warning, "At its connection limit"),
+        // The owner still balances while only the check of a virtual IP fails on every node.
+        (_, "available") if !status.holder.is_empty() && has_condition(status, "vip-down") => {
+            Label(Tone::Good, "Available")
+        }
         _ => of_virtual_ips(status),
     }
 }

@@ -322,7 +322,8 @@ fn maintenance_plan(
     let (from, lasts) = (Timestamp(r.from_ms), Duration::from_millis(r.lasts_ms));
     if lasts.is_zero() || lasts > PLAN_DURATION_MAX {
         return wrong(format!(
-            "invalid duration {lasts:?}: use more than 0 and at most {PLAN_DURATION_MAX:?}"
+            "invalid duration: a window must last longer than 0 and at most {} days",
+            PLAN_DURATION_MAX.as_secs() / 86_400
         ));
     }
     if now.saturating_since(from) > PLAN_PAST_MAX || from.saturating_since(now) > AHEAD_MAX {

@@ -31,11 +31,21 @@ const AGAIN: Duration = Duration::from_secs(10);
 pub(crate) struct Backups {
     cx: Arc<Context>,
     history: Arc<OutageHistory>,
+    /// When this node wrote its newest scheduled backup. `None` also without a schedule.
+    latest: Mutex<Option<Timestamp>>,
 }
 
 impl Backups {
     pub(crate) const fn new(cx: Arc<Context>, history: Arc<OutageHistory>) -> Self {
-        Backups { cx, history }
+        Backups {
+            cx,
+            history,
+            latest: Mutex::new(None),
+        }
+    }
+
+    pub(crate) fn latest_scheduled(&self) -> Option<Timestamp> {
+        *lock(&self.latest)
     }
 
     pub(crate) async fn backup(
@@ -111,6 +121,7 @@ pub(crate) async fn write_scheduled_backups(
         let of_cluster = || cx.consensus.facts().config.backup.as_deref().cloned();
         let Some(schedule) = config.schedule.clone().or_else(of_cluster) else {
             news.set(String::new());
+            *lock(&backups.latest) = None;
             continue;
         };
         // Without quorum the state may be stale, and must not pass for a fresh backup.
@@ -133,6 +144,7 @@ pub(crate) async fn write_scheduled_backups(
                 Err(why) => failed = Some(why),
             }
         }
+        *lock(&backups.latest) = newest;
         let warning = schedule.warning(newest, failed.as_deref(), now);
         news.set(warning.unwrap_or_default());
         // Only the first scheduled backup gets an event, which completes that step of the setup.

@@ -133,7 +133,7 @@ impl StatusService {
         let mut census = self.census.get(&self.cx, facts, &snapshot.overlay).await;
         spreads::add_progress(&self.cx, facts, &mut census.spreads);
         spreads::discount_lost_nodes(facts, &snapshot, &mut census.spreads);
-        conditions.extend(census.spreads.iter().filter_map(spreads::notice));
+        conditions.extend(spreads::notices(&census.spreads, &conditions));
         let heaviest = self.cx.data_plane.heaviest();
         let direct = DirectCounts::new(facts, &snapshot.direct, None);
         let direct_total = direct.total();

@@ -331,7 +331,7 @@ impl TestCluster {
     pub fn site(&self, number: u8) -> Arc<ha_web::Site> {
         let Agent { api, clients, .. } = &self.agents[&number];
         WebUiHandle::default()
-            .open(clients.clone(), api.sign_ins.clone(), None)
+            .open(clients.clone(), api, None)
             .site
             .clone()
     }

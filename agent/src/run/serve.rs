@@ -111,7 +111,7 @@ pub fn serve(
         .and_then(|(config, _)| config.web.as_ref())
         .map(|web| base_url(web, api.cx.member.address));
     let clients = InProcessApi::new(guard.clone(), control.clone());
-    let opened = page.open(clients.clone(), api.sign_ins.clone(), at);
+    let opened = page.open(clients.clone(), &api, at);
     let Incoming {
         members,
         others: other_callers,

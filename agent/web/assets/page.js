@@ -21,6 +21,10 @@
   // A reconnection that takes less time than this is not reported.
   const GRACE_MS = 1500;
   const BANNER_MS = 120000;
+  // How long a form that was sent ignores input. After a download, its page is still there.
+  const SENT_MS = 10000;
+  // The longest wait for the answer to a move of the VIP.
+  const MOVE_MS = 60000;
   const LOST = 'Reconnecting… A failover takes a few seconds. If this lasts, open the web UI on a running node.';
   const { body } = document;
   const byId = id => document.getElementById(id);
@@ -355,6 +359,43 @@
     }
   });
 
+  // The second click of a double click can hit a button of the next page.
+  addEventListener('click', event => { if (event.detail > 1 && event.target.closest('form button')) event.preventDefault(); });
+  // A second submission would cancel the answer to the first, such as a download. The check waits
+  // for the listeners that send a form themselves.
+  addEventListener('submit', event => setTimeout(() => {
+    const form = event.target;
+    if (event.defaultPrevented || form.getAttribute('method') !== 'post') return;
+    form.inert = true;
+    const release = () => { form.inert = false; };
+    setTimeout(release, SENT_MS);
+    addEventListener('pageshow', release, { once: true });
+  }));
+
+  // A move of the VIP can end the connection of its own request. A plain submission would then
+  // leave the user on the browser's error page.
+  addEventListener('submit', async event => {
+    const form = event.target;
+    if (form.elements.do?.value !== 'lead') return;
+    event.preventDefault();
+    form.inert = true;
+    const request = { method: 'POST', body: new URLSearchParams(new FormData(form)), redirect: 'manual' };
+    const answer = await fetch(form.action, { ...request, headers: { accept: 'text/html' }, signal: AbortSignal.timeout(MOVE_MS) }).catch(() => null);
+    const page = new DOMParser().parseFromString(await answer?.text().catch(() => '') ?? '', 'text/html');
+    const refusal = page.getElementById('main');
+    if (refusal) return byId('main').replaceWith(parse(refusal.outerHTML));
+    while (!await get('/summary', ANSWER_MS).catch(() => null)) await new Promise(resume => setTimeout(resume, POLL_MS));
+    location.assign('/');
+  });
+
+  // A refused form opens at its top, and on a phone the error is often below the screen.
+  const showFirstError = () => {
+    const error = document.querySelector('main .error') ?? document.querySelector('main form .bad[role=alert]');
+    error?.closest('details')?.setAttribute('open', '');
+    error?.closest('.field')?.querySelector('[aria-invalid]')?.focus({ preventScroll: true });
+    error?.scrollIntoView({ block: 'center' });
+  };
+
   // A problem card can link to a folded section.
   const unfold = hash => { if (byId(hash.slice(1))?.matches('.fold')) byId(hash.slice(1)).open = true; };
   addEventListener('click', ({ target }) => unfold(target.hash ?? ''));
@@ -362,11 +403,14 @@
 
   // A reload or a bookmark must not confirm the change again.
   if (byId('applied')) history.replaceState(null, '', location.pathname);
+  // Back and Reload then fetch the form, instead of asking to send it again. The editor has its own history.
+  if (document.querySelector('form.edit:not([action="/edit/text"])')) history.replaceState(null, '', location.href);
   // A live page can stay open for days, and must not show a green banner above a later outage.
   setTimeout(apply, BANNER_MS, () => byId('applied')?.remove());
 
   showFieldsOfKind();
   enhance(document);
+  showFirstError();
   setText(byId('time-zone'), zone ? `local time (${zone})` : 'local time');
   updateAges();
   setInterval(updateAges, 1000);

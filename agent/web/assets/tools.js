@@ -6,7 +6,9 @@
   // A download leaves the page as it is, with its passphrases and earlier errors.
   find('#backup form')?.addEventListener('submit', ({ target: form }) => setTimeout(() => {
     form.reset();
-    for (const error of form.querySelectorAll('[role=alert]')) error.remove();
+    // An empty form would cancel a download that has not begun yet.
+    form.elements.passphrase.required = true;
+    for (const error of form.querySelectorAll('.error, .note')) error.remove();
     for (const field of form.elements) field.removeAttribute('aria-invalid');
   }));
 

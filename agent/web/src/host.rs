@@ -117,6 +117,8 @@ pub trait Host: Send + Sync + 'static {
         passphrase: String,
         content: Vec<u8>,
     ) -> BoxFuture<'_, Result<Vec<u8>, tonic::Status>>;
+    /// Returns when this node wrote its newest scheduled backup.
+    fn latest_backup(&self) -> Option<Timestamp>;
     fn node(&self) -> &str;
     /// Returns the cluster's name from this node's own state, so it needs no quorum.
     fn cluster_name(&self) -> String;

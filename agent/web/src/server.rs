@@ -12,7 +12,7 @@ use bytes::Bytes;
 use ha_core::base::network::Network;
 use http::header::{CONNECTION, HeaderValue};
 use http::{Request, StatusCode};
-use http_body_util::{BodyExt as _, Limited};
+use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -46,6 +46,9 @@ const REFUSALS_LOGGED_EVERY: Duration = Duration::from_secs(60);
 const HANDSHAKE: u8 = 22;
 /// The response to plain HTTP on a port that requires TLS.
 const HTTPS_REQUIRED: &[u8] = b"HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\nThis port requires HTTPS: begin the address with https://\n";
+const TOO_LARGE: &str = "The form is too large, so nothing was changed. Go back, and shorten its text or choose a smaller file.";
+const INCOMPLETE: &str =
+    "The form did not arrive completely, so nothing was changed. Go back, and send it again.";
 
 /// A bidirectional byte stream.
 pub trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -212,21 +215,30 @@ async fn handle(
     way: Ingress,
     request: Request<Incoming>,
 ) -> Result<HttpResponse, Infallible> {
-    let (head, body) = request.into_parts();
-    let read = timeout(READ_TIMEOUT, Limited::new(body, BODY_MAX).collect()).await;
-    let message = match read {
-        Ok(Ok(body)) => {
-            let request: Request<Bytes> = Request::from_parts(head, body.to_bytes());
-            return Ok(site.handle(request, way).await);
-        }
-        Ok(Err(error)) => error.to_string(),
-        Err(_) => format!("the request body was not received within {READ_TIMEOUT:?}"),
+    let (head, mut body) = request.into_parts();
+    let mut refused = match timeout(READ_TIMEOUT, read_form(&mut body)).await {
+        Ok(Ok(Some(form))) => return Ok(site.handle(Request::from_parts(head, form), way).await),
+        Ok(Ok(None)) => response::text(StatusCode::PAYLOAD_TOO_LARGE, TOO_LARGE),
+        Ok(Err(_)) | Err(_) => response::text(StatusCode::BAD_REQUEST, INCOMPLETE),
     };
-    let mut refused = response::text(StatusCode::PAYLOAD_TOO_LARGE, &message);
-    // The rest of the body is not read.
+    // A part of the body may be unread.
     let close = HeaderValue::from_static("close");
     refused.headers_mut().insert(CONNECTION, close);
     Ok(refused)
+}
+
+/// Returns `None` for a body that is too large. That is read to its end too, for the reason given at
+/// [`require_https`].
+async fn read_form(body: &mut Incoming) -> Result<Option<Bytes>, hyper::Error> {
+    let mut form = Some(Vec::new());
+    while let Some(frame) = body.frame().await {
+        let data = frame?.into_data().unwrap_or_default();
+        form = form.filter(|form| form.len() + data.len() <= BODY_MAX);
+        if let Some(form) = &mut form {
+            form.extend_from_slice(&data);
+        }
+    }
+    Ok(form.map(Bytes::from))
 }
 
 /// A stream that fails when a write blocks for longer than the write timeout.

@@ -202,6 +202,12 @@ impl Site {
     }
 
     fn no_route(&self, head: &Parts, error: RouteError) -> HttpResponse {
+        // A reload or a bookmark can repeat the URL to which a form was sent. Its page is one level up.
+        if error == RouteError::MethodNotAllowed && head.method == Method::GET && accepts_html(head)
+        {
+            let (parent, _) = head.uri.path().rsplit_once('/').unwrap_or_default();
+            return response::see_other(response::local_path(parent));
+        }
         let (status, message) = match error {
             RouteError::NotFound => (StatusCode::NOT_FOUND, "This page does not exist."),
             RouteError::MethodNotAllowed => (

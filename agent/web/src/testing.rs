@@ -495,6 +495,9 @@ impl Host for MockAgent {
     ) -> BoxFuture<'_, Result<Vec<u8>, tonic::Status>> {
         Box::pin(async { Ok(content) })
     }
+    fn latest_backup(&self) -> Option<Timestamp> {
+        Some(Timestamp(NOW - 3_600_000))
+    }
     fn reverse_dns(&self) -> &ReverseDns {
         &self.reverse_dns
     }

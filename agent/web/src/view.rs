@@ -190,7 +190,7 @@ pub fn notice(frame: Frame<'_>, message: &str, help: Markup) -> Markup {
         html! {
             section.sorry {
                 h1 { (frame.title) }
-                p { (prose(message)) }
+                p { (prose(&edit::sentence(message))) }
                 (help)
             }
         },

@@ -1,6 +1,8 @@
 //! The web UI's RPCs: sign-in links, and the HTTP requests that `ha-cli ui` tunnels.
 
 use super::in_process::InProcessApi;
+use crate::api::Api;
+use crate::backup::Backups;
 use crate::context::Context;
 use crate::error::RequestError;
 use crate::permissions::{Caller, GuardContext as _, Principal};
@@ -46,15 +48,11 @@ pub struct WebUi {
 
 impl WebUiHandle {
     /// Starts the web UI, which runs until the returned value is dropped.
-    pub fn open(
-        &self,
-        clients: InProcessApi,
-        sign_ins: Arc<SignIns>,
-        base_url: Option<String>,
-    ) -> Arc<WebUi> {
-        let cx = sign_ins.cx.clone();
+    pub fn open(&self, clients: InProcessApi, api: &Api, base_url: Option<String>) -> Arc<WebUi> {
+        let cx = api.cx.clone();
         let host = WebHost {
-            sign_ins,
+            sign_ins: api.sign_ins.clone(),
+            backups: api.backups.clone(),
             clients: clients.clone(),
             cx: cx.clone(),
             reverse_dns: ReverseDns::system(),
@@ -200,6 +198,7 @@ fn pieces(answer: HttpResponse) -> WebStream {
 
 /// Gives the web UI access to this agent.
 struct WebHost {
+    backups: Arc<Backups>,
     sign_ins: Arc<SignIns>,
     clients: InProcessApi,
     cx: Arc<Context>,
@@ -317,6 +316,9 @@ impl ha_web::Host for WebHost {
         content: Vec<u8>,
     ) -> BoxFuture<'_, Result<Vec<u8>, Status>> {
         Box::pin(async { Ok(crate::backup::encrypt(passphrase, content).await?) })
+    }
+    fn latest_backup(&self) -> Option<Timestamp> {
+        self.backups.latest_scheduled()
     }
     fn node_urls(&self) -> Vec<(String, String)> {
         let facts = self.cx.consensus.facts();

@@ -183,7 +183,14 @@ pub(super) fn discount_lost_nodes(
     }
 }
 
-pub(super) fn notice(spread: &pb::Spread) -> Option<Condition> {
+/// A rebalancing is no advice during an outage, so only a running one is reported then.
+pub(super) fn notices(spreads: &[pb::Spread], conditions: &[Condition]) -> Vec<Condition> {
+    let has_outage = conditions.iter().any(|c| c.severity == Severity::Critical);
+    let shown = spreads.iter().filter(|s| !has_outage || s.is_running());
+    shown.filter_map(notice).collect()
+}
+
+fn notice(spread: &pb::Spread) -> Option<Condition> {
     let text = if spread.is_running() {
         spread.progress()
     } else if spread.uneven && spread.can_improve() {
@@ -201,4 +208,27 @@ pub(super) fn notice(spread: &pb::Spread) -> Option<Condition> {
         Severity::Notice,
         text,
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_rebalancing_is_advised_during_an_outage() {
+        let spreads = [pb::Spread {
+            uneven: true,
+            moves: 15,
+            ..pb::Spread::default()
+        }];
+        for (severity, count) in [(Severity::Warning, 1), (Severity::Critical, 0)] {
+            let fault = Condition::new(
+                ConditionKind::BackendDown,
+                "ts",
+                severity,
+                "down".to_owned(),
+            );
+            assert_eq!(notices(&spreads, &[fault]).len(), count);
+        }
+    }
 }

@@ -23,6 +23,20 @@ const REWORDINGS: [(&str, &str); 7] = [
     ("nobody can", "cannot"),
     ("windows update", "patch"),
 ];
+/// Like [`REWORDINGS`], for whole words. Most would otherwise find the logs or the clients' sessions.
+const PHRASES: [(&str, &str); 11] = [
+    ("logon", "sign web"),
+    ("cannot log on", "sign web"),
+    ("logout", "sign web"),
+    ("log out", "sign web"),
+    ("logoff", "sign web"),
+    ("log off", "sign web"),
+    ("locked out", "sign lockout password"),
+    ("session timeout", "sign web session"),
+    ("ports to open", "firewall ports requirements"),
+    ("open ports", "firewall ports requirements"),
+    ("decommission", "remove node"),
+];
 /// A word that users type, and the manual's term for one of its meanings. Both are searched.
 const SYNONYMS: [(&str, &str); 4] = [
     ("login", "sign"),
@@ -75,9 +89,14 @@ impl Query {
         for (typed, written) in REWORDINGS {
             text = text.replace(typed, written);
         }
+        let spaced = text.replace(|c: char| !c.is_alphanumeric() && c != '_', " ");
+        let mut text = format!(" {spaced} ");
+        for (typed, written) in PHRASES {
+            text = text.replace(&format!(" {typed} "), &format!(" {written} "));
+        }
         let words = text
-            .split(|c: char| !c.is_alphanumeric() && c != '_')
-            .filter(|word| !word.is_empty() && !FILLERS.split(' ').any(|filler| filler == *word));
+            .split_whitespace()
+            .filter(|word| !FILLERS.split(' ').any(|filler| filler == *word));
         let mut stems = Vec::from_iter(words.take(WORDS_MAX).map(stem));
         // "print" also finds "printer", which would count twice in a query that has both.
         for root in stems.clone().iter().filter(|root| root.len() > SHORT_STEM) {

@@ -27,6 +27,7 @@ pub async fn change(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
     let field = match error.code() {
         Code::Unauthenticated => return Err(error),
         Code::PermissionDenied => "current",
+        Code::InvalidArgument => "password",
         _ => "",
     };
     Ok(page(

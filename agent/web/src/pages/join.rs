@@ -72,12 +72,12 @@ pub async fn create(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
         ..TokenInfo::default()
     };
     let progress = JoinProgress::of(Some(&unused), &status);
-    let (title, poll) = (title(&status, replaced), progress_url(&made.id));
+    let (title, poll) = (title(&status, replaced), progress_url(&made.id, replaced));
     let frame = Frame {
         poll: &poll,
         ..request.caller.frame(&title, "/")
     };
-    let page = view::command(frame, &command, &progress);
+    let page = view::command(frame, &command, &progress, replaced);
     Ok(response::page(StatusCode::OK, page))
 }
 
@@ -90,11 +90,12 @@ pub async fn progress(request: &PageRequest<'_>) -> Result<HttpResponse, Status>
             "The cluster has no leader at the moment, so the progress is unknown.",
         ));
     }
+    let replaced = request.form.get("replace");
     let token = tokens.tokens.iter().find(|t| t.id == id);
     let progress = JoinProgress::worded(token, &status, |s| view::server_state(&status, s));
     let poll = match progress.stage {
         JoinStage::Done | JoinStage::Failed => String::new(),
-        _ => progress_url(id),
+        _ => progress_url(id, replaced),
     };
     let frame = Frame {
         poll: &poll,
@@ -103,13 +104,17 @@ pub async fn progress(request: &PageRequest<'_>) -> Result<HttpResponse, Status>
     };
     Ok(response::page(
         StatusCode::OK,
-        view::progress_page(frame, &progress),
+        view::progress_page(frame, &progress, replaced),
     ))
 }
 
 /// The ID is the public name of a token, as in the audit log.
-fn progress_url(id: &str) -> String {
-    format!("/join/progress?id={}", encoded(id))
+fn progress_url(id: &str, replaced: &str) -> String {
+    format!(
+        "/join/progress?id={}&replace={}",
+        encoded(id),
+        encoded(replaced)
+    )
 }
 
 fn title(status: &StatusReply, replaced: &str) -> String {

@@ -62,7 +62,7 @@ fn read(form: &Form, now_ms: u64) -> Result<MaintainRequest, FieldError> {
     let zone = ha_config::zone::named(form.get("zone")).ok_or_else(|| {
         FieldError::new(
             "zone",
-            "enter a time zone that this node knows, such as Europe/Berlin or UTC",
+            "enter a region and a city that this node knows, such as America/New_York, or UTC",
         )
     })?;
     let from_ms = time_text::future(form.get("at"), &zone, now_ms)

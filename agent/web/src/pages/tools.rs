@@ -64,13 +64,7 @@ async fn page(
     let frame = request.caller.frame("Tools", "/tools");
     response::page(
         status,
-        view::tools(
-            frame,
-            request.host.node(),
-            fields,
-            policies.as_ref(),
-            &drills,
-        ),
+        view::tools(frame, &**request.host, fields, policies.as_ref(), &drills),
     )
 }
 

@@ -8,6 +8,7 @@ use crate::view::fields::{FieldError, Fields};
 use crate::view::users::{self as view, Job};
 use ha_core::state::trust::Access;
 use ha_proto::control::{RemoveUserRequest, SetUserRequest, UsersRequest};
+use ha_proto::{FORCE, HINT};
 use http::StatusCode;
 use tonic::{Code, Status};
 
@@ -90,13 +91,11 @@ pub async fn submit(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
                 false => response::see_other(&format!("/users?done={}", job.word())),
             });
         };
-        let field = match error.code() {
-            Code::Unauthenticated => return Err(error),
-            Code::AlreadyExists => "name",
-            _ => "",
-        };
+        if error.code() == Code::Unauthenticated {
+            return Err(error);
+        }
         status = status_of(&error);
-        errors.push(FieldError::new(field, error.message()));
+        errors.push(explain(&error));
     }
     page(
         request,
@@ -107,6 +106,23 @@ pub async fn submit(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
             errors: &errors,
         },
     )
+}
+
+/// Replaces the refusals whose remedy is an option of the command line.
+fn explain(error: &Status) -> FieldError {
+    let needs_force = error.metadata().get(HINT).is_some_and(|hint| hint == FORCE);
+    match error.code() {
+        Code::AlreadyExists => FieldError::new(
+            "name",
+            "A user already has this name, perhaps with other capital letters. Choose another name.",
+        ),
+        Code::NotFound => FieldError::new("", "This user no longer exists."),
+        _ if needs_force => FieldError::new(
+            "",
+            "This is the last local admin, and nobody else can sign in as an admin while the domain controllers are down. Add another local admin first.",
+        ),
+        _ => FieldError::new("", error.message()),
+    }
 }
 
 /// Admins cannot demote or remove themselves, so the last one cannot lose access by accident.
@@ -142,6 +158,12 @@ fn validate(request: &PageRequest<'_>, job: Job) -> Vec<FieldError> {
 async fn execute(request: &PageRequest<'_>, job: Job, form: &mut Form) -> Result<(), Status> {
     if job == Job::Role {
         rebase(request, form).await?;
+        // Saving would sign the user out.
+        if changed(form, "role").is_none() && changed(form, "history").is_none() {
+            return Err(Status::invalid_argument(
+                "Nothing was saved, because the user already has these permissions.",
+            ));
+        }
     }
     let (form, mut client) = (&*form, request.caller.client());
     let (name, asked) = (form.get("name").to_owned(), Some(request.asked()?));
@@ -161,15 +183,18 @@ async fn execute(request: &PageRequest<'_>, job: Job, form: &mut Form) -> Result
     };
     if job != Job::Password {
         // An untouched field is not sent, so that it cannot undo another admin's change.
-        let changed =
-            |field| Some(form.get(field)).filter(|new| *new != form.get(&format!("old_{field}")));
-        set.role = changed("role").unwrap_or_default().to_owned();
-        set.journal = changed("history").map(|new| !new.is_empty());
+        set.role = changed(form, "role").unwrap_or_default().to_owned();
+        set.journal = changed(form, "history").map(|new| !new.is_empty());
     }
     if job != Job::Role {
         set.password = form.exact("password").to_owned();
     }
     client.set_user(set).await.map(drop)
+}
+
+/// The value of a field, unless it is the one that the form began with.
+fn changed<'a>(form: &'a Form, field: &str) -> Option<&'a str> {
+    Some(form.get(field)).filter(|new| *new != form.get(&format!("old_{field}")))
 }
 
 fn job(word: &str) -> Result<Job, Status> {
@@ -191,4 +216,33 @@ fn page(
     let id = request.new_id()?;
     let frame = request.caller.frame(job.label(), "/users");
     Ok(response::page(status, view::form(frame, job, fields, &id)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refusal_names_no_option_of_the_command_line() {
+        let mut last_admin = Status::failed_precondition("add --force");
+        last_admin
+            .metadata_mut()
+            .insert(HINT, FORCE.parse().unwrap());
+        for (error, field, words) in [
+            (
+                Status::already_exists("add --replace"),
+                "name",
+                "another name",
+            ),
+            (Status::not_found("add --web"), "", "no longer exists"),
+            (last_admin, "", "last local admin"),
+        ] {
+            let shown = explain(&error);
+            assert_eq!(shown.field, field);
+            assert!(
+                shown.message.contains(words) && !shown.message.contains("--"),
+                "{shown:?}"
+            );
+        }
+    }
 }

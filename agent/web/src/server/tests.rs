@@ -121,12 +121,13 @@ async fn oversized_and_malformed_requests_are_refused() {
         refused.starts_with("HTTP/1.1 431") || refused.is_empty(),
         "{refused}"
     );
-    let head = format!(
-        "POST /change HTTP/1.1\r\nHost: a\r\nContent-Length: {}\r\n\r\n",
-        BODY_MAX + 1
-    );
-    let refused = exchange(at, &(head + &"x".repeat(BODY_MAX + 1))).await;
-    assert!(refused.starts_with("HTTP/1.1 413"), "{refused}");
+    // The second form exceeds the sockets' buffers, so that an early close would fail its sender.
+    for size in [BODY_MAX + 1, 16 << 20] {
+        let head = format!("POST /change HTTP/1.1\r\nHost: a\r\nContent-Length: {size}\r\n\r\n");
+        let refused = exchange(at, &(head + &"x".repeat(size))).await;
+        assert!(refused.starts_with("HTTP/1.1 413"), "{refused}");
+        assert!(refused.contains(TOO_LARGE), "{refused}");
+    }
     for wrong in [
         "\r\n\r\n",
         "GET\r\n\r\n",

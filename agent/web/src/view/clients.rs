@@ -10,7 +10,9 @@ use crate::form::encoded;
 use ha_admin_client::names::Names;
 use ha_core::base::network::{Network, typed_client};
 use ha_core::base::units::{bytes, span};
-use ha_proto::control::{JournalReply, SessionsReply, StatusReply, WhereisReply};
+use ha_proto::control::{
+    BindingInfo, JournalReply, ServerStatus, SessionsReply, StatusReply, WhereisReply,
+};
 use ha_proto::last_uses;
 use maud::{Markup, html};
 use std::net::IpAddr;
@@ -170,6 +172,7 @@ fn whereis(status: &StatusReply, client: &str, found: &WhereisReply, now_ms: u64
                         "The client was assigned to " strong { (server_link(status, &b.server)) } " " (age(b.bound_at_ms, now_ms)) " ago."
                         @if !b.usable { " " span.warning { "That server is unavailable now." } }
                     }
+                    @for other in servers_beside(status, b) { p { "The same sticky session leads to " strong { (server_link(status, &other)) } "." } }
                     details {
                         summary { "Sticky session" }
                         p { "The entry in stick table " (b.table) " names " (b.address) ". It expires in " (span(b.expires_in_ms)) ", unless the client connects again." }
@@ -178,6 +181,21 @@ fn whereis(status: &StatusReply, client: &str, found: &WhereisReply, now_ms: u64
             }
         }
     }
+}
+
+/// An entry of a shared stick table also selects the other backends' servers on its machine.
+fn servers_beside(status: &StatusReply, binding: &BindingInfo) -> Vec<String> {
+    let bound = status.servers.iter().find(|s| s.path() == binding.server);
+    let spread = status.spreads.iter().find(|s| s.table == binding.table);
+    let (Some(bound), Some(spread)) = (bound, spread) else {
+        return Vec::new();
+    };
+    let servers = status.servers.iter();
+    servers
+        .filter(|s| s.host == bound.host && s.backend != bound.backend)
+        .filter(|s| spread.backends.contains(&s.backend))
+        .map(ServerStatus::path)
+        .collect()
 }
 
 fn history(status: &StatusReply, client: &str, past: HistoryResult<'_>) -> Markup {
@@ -289,6 +307,30 @@ mod tests {
         ] {
             assert!(page.contains(part), "{part}: {page}");
         }
+    }
+
+    #[test]
+    fn a_shared_sticky_session_names_each_application_of_its_machine() {
+        let mut status = StatusReply::default();
+        for (backend, host) in [("a", "1"), ("b", "1"), ("b", "2"), ("c", "1")] {
+            status.servers.push(ServerStatus {
+                backend: backend.to_owned(),
+                server: host.to_owned(),
+                host: host.to_owned(),
+                ..ServerStatus::default()
+            });
+        }
+        status.spreads.push(ha_proto::control::Spread {
+            table: "shared".to_owned(),
+            backends: vec!["a".to_owned(), "b".to_owned()],
+            ..Default::default()
+        });
+        let binding = BindingInfo {
+            table: "shared".to_owned(),
+            server: "a/1".to_owned(),
+            ..BindingInfo::default()
+        };
+        assert_eq!(servers_beside(&status, &binding), ["b/1"]);
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Form fields. Each has a label, keeps its input, and shows its error beside it.
 
+use super::edit::sentence;
 use super::prose;
 use crate::form::Form;
 use maud::{Markup, html};
@@ -132,11 +133,15 @@ impl Fields<'_> {
         }
     }
 
-    /// Renders the errors that concern the whole form.
+    /// Renders the errors that concern the whole form, and a link to the first error of a field.
     pub fn form_errors(&self) -> Markup {
+        let of_field = self.errors.iter().find(|error| !error.field.is_empty());
         html! {
             @for error in self.errors.iter().filter(|error| error.field.is_empty()) {
-                p.note.bad role="alert" { (prose(&error.message)) }
+                p.note.bad role="alert" { (prose(&sentence(&error.message))) }
+            }
+            @if let Some(error) = of_field {
+                p.note.bad { "The form was refused. " a href={ "#" (notes_id(&error.field)) } { "See the marked field." } }
             }
         }
     }
@@ -149,7 +154,7 @@ impl Fields<'_> {
         html! {
             div id=(notes_id(name)) {
                 @for error in self.errors.iter().filter(|error| error.field == name) {
-                    p.error role="alert" { (prose(&super::edit::sentence(&error.message))) }
+                    p.error role="alert" { (prose(&sentence(&error.message))) }
                 }
                 @if !help.is_empty() { p.help { (prose(help)) } }
             }

@@ -93,7 +93,12 @@ fn labels_help(profile: Option<Profile>) -> String {
     }
 }
 
-pub fn command(frame: Frame<'_>, command: &JoinCommand<'_>, so_far: &JoinProgress) -> Markup {
+pub fn command(
+    frame: Frame<'_>,
+    command: &JoinCommand<'_>,
+    so_far: &JoinProgress,
+    replaced: &str,
+) -> Markup {
     let main = html! {
         div.ask.join {
             h1 { (frame.title) }
@@ -109,9 +114,10 @@ pub fn command(frame: Frame<'_>, command: &JoinCommand<'_>, so_far: &JoinProgres
                 } @else {
                     @for (shell, heading) in SHELLS { h2 { (heading) } pre.command { (command.setup(shell)) } }
                 }
+                @if !command.replaces { p { "On a machine that was removed from this cluster and still has its data, add " code { "--replace" } " to the command." } }
                 p { "The token admits one machine, expires in an hour, and is not shown again. Keep it secret." }
             }
-            (progress(so_far))
+            (progress(so_far, replaced))
             noscript { a href=(frame.poll) target="_blank" { "Follow the progress in a new tab" } }
         }
     };
@@ -130,14 +136,15 @@ pub fn server_state(status: &StatusReply, server: &ServerStatus) -> String {
     )
 }
 
-pub fn progress_page(frame: Frame<'_>, so_far: &JoinProgress) -> Markup {
+pub fn progress_page(frame: Frame<'_>, so_far: &JoinProgress, replaced: &str) -> Markup {
     page(
         frame,
-        html! { div.ask.join { h1 { (frame.title) } (progress(so_far)) } },
+        html! { div.ask.join { h1 { (frame.title) } (progress(so_far, replaced)) } },
     )
 }
 
-fn progress(progress: &JoinProgress) -> Markup {
+fn progress(progress: &JoinProgress, replaced: &str) -> Markup {
+    let again = format!("/join?replace={}", encoded(replaced));
     let stage = match progress.stage {
         JoinStage::Failed => "Failed",
         JoinStage::AwaitsCommand => "Step 1 of 3",
@@ -153,8 +160,8 @@ fn progress(progress: &JoinProgress) -> Markup {
         div role="status" {
             p #progress .note.bad[has_failed].good[is_done] {
                 strong { (stage) ": " } (progress.text) ". "
-                @if progress.stage == JoinStage::AwaitsAgent { "If the command failed, " a href="/join" { "start again" } "." }
-                @if has_failed { a href="/join" { "Start again" } }
+                @if progress.stage == JoinStage::AwaitsAgent { "If the command failed, " a href=(again) { "start again" } "." }
+                @if has_failed { a href=(again) { "Start again" } }
                 @if is_done { a href="/" { "Show the services" } }
             }
         }

@@ -1,6 +1,7 @@
 //! Adapts a message that was written for a terminal to the browser.
 
 use super::failover::OWNER_HISTORY;
+use super::{rebalance, schedule};
 use crate::form::encoded;
 use crate::manual::url_of;
 use ha_core::base::text::printable;
@@ -42,7 +43,8 @@ pub fn with_original(plain: &str, label: &str, original: &str) -> Markup {
     }
 }
 
-/// The URL and the name of what replaces a command. Every role may open these pages.
+/// The URL and the name of what replaces a command. Every role may open these pages, except
+/// Users, which only the messages for admins name.
 fn page_for(command: &str) -> Option<(String, &'static str)> {
     let words = Vec::from_iter(command.strip_prefix("ha-cli ")?.split(' '));
     let (url, text) = match words[..] {
@@ -52,7 +54,23 @@ fn page_for(command: &str) -> Option<(String, &'static str)> {
         ["events", "--grep", word] => {
             return Some((format!("/events?grep={}", encoded(word)), "the event log"));
         }
-        ["config", "history"] => ("/configuration", "the Configuration page"),
+        ["config", "history" | "show"] => ("/configuration", "the Configuration page"),
+        ["config", "edit"] => ("/configuration", "the editor on the Configuration page"),
+        ["history", "--cut"] => ("/clients?cut=1", "the page of cut jobs"),
+        ["hooks", "status"] => ("/#hooks", "the table of managed files"),
+        ["maintenance", target, "--cancel"] => {
+            return Some((schedule::url(target), "its button on the page of windows"));
+        }
+        ["move-leader", ..] => ("/#machines", "Move VIP here on the node's page"),
+        ["ready", ..] | ["return", _] => ("/#machines", "the Return button"),
+        ["rebalance", backend] => return Some((rebalance::url(backend), "the Rebalance page")),
+        ["token", "create", "--replace", _] => {
+            ("/#machines", "the node's Rejoin or Replace button")
+        }
+        ["user", "list"] | ["user", "passwd", _] | ["user", "add", .., "--web"] => {
+            ("/users", "the Users page")
+        }
+        ["ui", "status"] => ("/settings", "the Settings page"),
         ["notify", "test", _] => ("/alerts", "the test on the Alerts page"),
         ["member", "remove", ..] => ("/#machines", "the node's Remove button"),
         ["ui", "enable", "--new-ca"] => ("/settings#certificate", "Create a new CA in Settings"),
@@ -98,6 +116,7 @@ fn with_times(mut text: &str) -> Markup {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use ha_core::state::command::Rejection;
 
     #[test]
     fn times_become_local_and_commands_become_links() {
@@ -116,6 +135,22 @@ mod tests {
         );
         let outside = "docs/../SECURITY.md";
         assert_eq!(prose(outside).into_string(), outside);
+    }
+
+    #[test]
+    fn the_refusals_of_a_form_name_no_command() {
+        let name = || "x-1".to_owned();
+        for rejection in [
+            Rejection::UserUnknown(name()),
+            Rejection::UserMoved(name()),
+            Rejection::NodeUnknown(name()),
+            Rejection::PlanUnderWay(name()),
+            Rejection::NothingPlanned(name()),
+            Rejection::WebUiMoved,
+        ] {
+            let html = prose(&rejection.to_string()).into_string();
+            assert!(html.contains("<a ") && !html.contains("ha-cli"), "{html}");
+        }
     }
 
     #[test]

@@ -68,6 +68,10 @@ fn obstacle(status: &StatusReply, name: &str, remaining: usize) -> Option<Markup
         Some(
             html! { "A removal needs a leader, and this node cannot reach one. " a href="/" { "Services" } " shows what to do." },
         )
+    } else if let Some(missing) = voters_to_start(status, name) {
+        Some(
+            html! { "Without " (name) ", the cluster would have no quorum. First bring back or remove " (missing.join(" or ")) "." },
+        )
     } else if status.leader == name {
         Some(
             html! { (name) " is the VIP owner. " a href=(change_url("lead", name)) { "Move the VIP away" } " first, and then remove the node." },
@@ -75,6 +79,14 @@ fn obstacle(status: &StatusReply, name: &str, remaining: usize) -> Option<Markup
     } else {
         None
     }
+}
+
+/// The other voters that are down, if the rest of them would be no majority.
+fn voters_to_start<'a>(status: &'a StatusReply, name: &str) -> Option<Vec<&'a str>> {
+    let others = Vec::from_iter(status.nodes.iter().filter(|n| n.voter && n.name != name));
+    let down = others.iter().filter(|n| !n.state().is_reachable());
+    let down = Vec::from_iter(down.map(|n| n.name.as_str()));
+    (!down.is_empty() && down.len() * 2 >= others.len()).then_some(down)
 }
 
 /// The number of voters is odd, and at most seven.

@@ -2,13 +2,33 @@
 
 use super::edit::sentence;
 use super::fields::{Fields, hidden};
-use super::{Frame, may_change, page, time};
+use super::{Frame, may_change, page, prose, time};
 use crate::form::encoded;
 use ha_admin_client::names::Names;
 use ha_admin_client::schedule::{cancel_target, overlap_warning, windows_of};
 use ha_core::base::text::printable;
 use ha_proto::control::{MaintainReply, PlannedMaintenance, StatusReply};
 use maud::{Markup, html};
+
+const DURATIONS: [(&str, &str); 10] = [
+    ("30m", "30 minutes"),
+    ("1h", "1 hour"),
+    ("2h", "2 hours"),
+    ("3h", "3 hours"),
+    ("4h", "4 hours"),
+    ("6h", "6 hours"),
+    ("8h", "8 hours"),
+    ("12h", "12 hours"),
+    ("1d", "1 day"),
+    ("2d", "2 days"),
+];
+const DRAINS: [(&str, &str); 5] = [
+    ("0", "no drain"),
+    ("5m", "5 minutes"),
+    ("30m", "30 minutes"),
+    ("1h", "1 hour"),
+    ("2h", "2 hours"),
+];
 
 pub fn url(machine: &str) -> String {
     format!("/patch/{}/windows", encoded(machine))
@@ -23,7 +43,7 @@ pub(super) fn summary(status: &StatusReply, machine: &str) -> Markup {
                 a href=(url(machine)) { "Maintenance window" } " " (period(next))
                 @if !later.is_empty() { ", and " (later.len()) " more" }
             }
-            @if !next.waits.is_empty() { span.line.bad { "It is waiting: " (next.waits) } }
+            @if !next.waits.is_empty() { span.line.bad { "It is waiting: " (prose(&next.waits)) } }
             @if windows.iter().any(|w| overlap_warning(status, w).is_some()) {
                 span.line.bad { "Overlaps the window of another machine" }
             }
@@ -63,7 +83,7 @@ pub fn form(
                     }
                 }
                 @if window.state != "planned" { p { a href={ "/patch/" (encoded(machine)) } { "Progress" } } }
-                @if !window.waits.is_empty() { p.note { "It is waiting: " (window.waits) } }
+                @if !window.waits.is_empty() { p.note { "It is waiting: " (prose(&window.waits)) } }
                 @if let Some(warning) = overlap_warning(status, window) { p.note role="alert" { (sentence(&warning)) } }
                 @if can_change && cancel_target(status, window).is_some() {
                     form method="post" action={ (url(machine)) "/cancel" } {
@@ -80,9 +100,9 @@ pub fn form(
                 p { (names.in_text(&preview.effects.join(" "))) }
                 (hidden("token", frame.token))
                 (fields.text("at", "Start", "A time such as 22:00 for its next occurrence, or a date and time such as 2027-03-09 22:00."))
-                (fields.text("zone", "Time zone of the start", "A name such as Europe/Berlin, or UTC."))
-                (fields.text("for", "Duration", "Elapsed time, such as 2h or 90m."))
-                (fields.text("drain", "Drain before the start", "Sessions that remain after this time are closed."))
+                (fields.text("zone", "Time zone of the start", "A region and a city, such as America/New_York or Europe/Berlin, or UTC."))
+                (fields.select("for", "Duration", "", &DURATIONS))
+                (fields.select("drain", "Drain before the start", "If the start is nearer than this, the drain begins at once. Sessions that remain after it are closed.", &DRAINS))
                 (fields.text("reason", "Reason", "Other users see it."))
                 p.buttons { button.go { "Schedule" } a.button href="/" { "Close" } }
             }

@@ -43,7 +43,6 @@ impl<'a> BackendIndex<'a> {
 pub fn services(scene: &Scene<'_>) -> Markup {
     let status = &scene.snapshot.status;
     let index = BackendIndex::of(status);
-    let is_floating = |vip: &&VirtualIpStatus| !status.frontends.iter().any(|f| uses(f, vip));
     let heading = html! {
         div #services-head.head {
             h2 { "Services" }
@@ -62,7 +61,7 @@ pub fn services(scene: &Scene<'_>) -> Markup {
             (scene.part("services-head", heading))
             div.packed {
                 @for frontend in &status.frontends { (service(scene, &index, frontend)) }
-                @for vip in status.virtual_ips.iter().filter(is_floating) { (floating_ip(scene, vip)) }
+                @for vip in status.virtual_ips.iter().filter(|vip| needs_card(status, vip)) { (floating_ip(scene, vip)) }
                 @for name in other_backends(status) { (other_backend(scene, &index, name)) }
                 @if status.frontends.is_empty() && !status.failover_only { article.card.empty {
                     h3 { "No load-balanced service yet" }
@@ -80,6 +79,11 @@ pub fn services(scene: &Scene<'_>) -> Markup {
 
 fn uses(frontend: &FrontendStatus, vip: &VirtualIpStatus) -> bool {
     frontend.virtual_ip.split(',').any(|name| name == vip.name)
+}
+
+/// Whether a virtual IP has clients that no frontend's card covers.
+fn needs_card(status: &StatusReply, vip: &VirtualIpStatus) -> bool {
+    !vip.local_ports.is_empty() || !status.frontends.iter().any(|f| uses(f, vip))
 }
 
 /// The backends that are on no service's card.
@@ -125,7 +129,10 @@ fn service(scene: &Scene<'_>, index: &BackendIndex<'_>, frontend: &FrontendStatu
 
 pub(super) fn floating_ip(scene: &Scene<'_>, vip: &VirtualIpStatus) -> Markup {
     let content = html! {
-        header { h3 { (scene.snapshot.status.virtual_ip_name(&vip.name)) } (of_virtual_ips(&scene.snapshot.status)) span.tag { "floating IP" } }
+        header {
+            h3 { (scene.snapshot.status.virtual_ip_name(&vip.name)) } (of_virtual_ips(&scene.snapshot.status)) span.tag { "floating IP" }
+            @if scene.allows(Access::Admin) { a.button.small href={ (super::editor::URL) "?" (super::edit::ORIGIN) "=/" } { "Edit in cluster.toml" } }
+        }
         dl.endpoint {
             div { dt { "Address" } dd { (address(vip)) } }
             @if !vip.local_ports.is_empty() { div { dt { "Ports" } dd { (vip.local_ports.replace(',', ", ")) } } }

@@ -3,7 +3,8 @@
 use super::edit::allows;
 use super::fields::{Fields, hidden};
 use super::settings::Policies;
-use super::{Frame, page};
+use super::{Frame, page, time};
+use crate::host::Host;
 use ha_admin_client::drill::StoredReport;
 use ha_config_edit::interval_label;
 use ha_core::state::trust::Access;
@@ -12,7 +13,7 @@ use maud::{Markup, html};
 /// `backup` has the errors of the backup form. `policies` is `None` if they cannot be read.
 pub fn tools(
     frame: Frame<'_>,
-    node: &str,
+    host: &dyn Host,
     backup: Fields<'_>,
     policies: Option<&Policies>,
     drills: &[StoredReport],
@@ -43,11 +44,11 @@ pub fn tools(
                         p.buttons { button.go { "Download backup" } }
                     }
                 }))
-                (schedule(frame, policies))
+                (schedule(frame, host, policies))
             }
             section.card #bundle {
                 h2 { "Support bundle" }
-                p { "A text file with the cluster's status, events and configuration. For operators and admins, it also has the log and the system data of " strong { (node) } "." }
+                p { "A text file with the cluster's status, events and configuration. For operators and admins, it also has the log and the system data of " strong { (host.node()) } "." }
                 p { "It contains addresses, but no passwords or keys. Its first lines say what the agent could not collect." }
                 (requires(Access::Viewer, html! {
                     form method="post" action="/tools/bundle" {
@@ -71,7 +72,7 @@ pub fn tools(
     page(frame, main)
 }
 
-fn schedule(frame: Frame<'_>, policies: Option<&Policies>) -> Markup {
+fn schedule(frame: Frame<'_>, host: &dyn Host, policies: Option<&Policies>) -> Markup {
     html! {
         h3 { "Scheduled backups" }
         p #backups {
@@ -80,6 +81,7 @@ fn schedule(frame: Frame<'_>, policies: Option<&Policies>) -> Markup {
                 Some(None) => strong { "Off." }
                 None => "The schedule cannot be read at present."
             }
+            @if let Some(at) = host.latest_backup() { span.line { (host.node()) " wrote its latest at " (time(at.0)) "." } }
             span.line.quiet { "A node with a schedule in its " code { "agent.toml" } " follows that instead." }
         }
         @if allows(frame, Access::Admin) { p.buttons { a.button href="/edit/backups" { "Schedule backups" } } }

@@ -19,6 +19,11 @@ const BOUND: Duration = Duration::from_secs(240);
 const SEND_TWICE: &str = "
     const send = fetch;
     window.fetch = (...request) => send(...request).then(r => r.text()).then(() => send(...request))";
+/// The second click comes after the page has cleared the form.
+const CLICK_TWICE: &str = "
+    const button = document.querySelector('#backup button');
+    button.click();
+    setTimeout(() => button.click(), 50)";
 
 fn events(cluster: &Cluster, text: &str) -> usize {
     let found = wait::until("the events", SOON, || {
@@ -54,7 +59,7 @@ fn await_report(ui: &WebUi, cluster: &mut Cluster) -> String {
 fn download_backup(ui: &WebUi) -> PathBuf {
     ui.visit("/tools");
     ui.fill(&[("passphrase", HOSTILE), ("repeat", HOSTILE)]);
-    ui.click("#backup button");
+    ui.run(CLICK_TWICE);
     ui.download(".ha-backup")
 }
 

@@ -9,6 +9,9 @@ use ha_tests::wait;
 use super::{HOSTILE, WebUi};
 
 const SIGN_OUT: &str = "form[action='/leave'] button";
+const IS_ERROR_ON_SCREEN: &str = "
+    const { top, bottom } = document.querySelector('#notes-repeat .error').getBoundingClientRect();
+    return top >= 0 && bottom <= innerHeight";
 
 #[test]
 #[ignore = "end-to-end test: use tests/run"]
@@ -38,6 +41,7 @@ fn users_sign_in_and_are_managed_through_a_failover_and_an_outage() {
     let add = |name| ui.submit(&[("name", name), ("password", HOSTILE), ("repeat", HOSTILE)]);
     add("viewer");
     ui.assert_field_error("name", "viewer");
+    assert!(!ui.text("main").expect("a page").contains("ha-cli"));
     // The session and the open form outlive the node that served them.
     ui.fail_over(&mut cluster);
     add("bob");
@@ -45,7 +49,15 @@ fn users_sign_in_and_are_managed_through_a_failover_and_an_outage() {
     ui.inspect("users");
     ui.follow("a[href='/users/role?name=bob']");
     assert_eq!(ui.value("role"), "operator");
+    ui.submit(&[]);
+    ui.wait_for("main", "already has these permissions");
     ui.submit(&[("role", "admin")]);
+    ui.wait_for("main", "The role was saved");
+    ui.look_as(390, 400, "light");
+    ui.visit("/users/add");
+    ui.submit(&[("name", "carol"), ("password", HOSTILE)]);
+    assert_eq!(ui.run(IS_ERROR_ON_SCREEN), true);
+    ui.look_as(1440, 1200, "light");
     ui.visit("/users/remove?name=admin");
     ui.submit(&[]);
     ui.wait_for("main", "You cannot remove yourself");
@@ -63,7 +75,7 @@ fn users_sign_in_and_are_managed_through_a_failover_and_an_outage() {
             ("repeat", HOSTILE),
         ])
     };
-    change(HOSTILE);
+    change("a mistyped password");
     ui.assert_field_error("current", "");
     ui.inspect("account");
     change(ui.password("operator"));

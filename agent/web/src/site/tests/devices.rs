@@ -25,7 +25,7 @@ async fn the_history_is_read_only_on_request_and_with_permission() {
         assert!(page.contains(part), "{part}: {page}");
     }
     let (_, page) = get(&agent, "/clients?contacts=1", Access::Viewer).await;
-    assert!(page.contains("permission denied"), "{page}");
+    assert!(page.contains("Permission denied."), "{page}");
     let (code, _) = get(&agent, "/clients.csv?since=1h", Access::Viewer).await;
     assert_eq!(code, 403);
 }

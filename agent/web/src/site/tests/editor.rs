@@ -24,7 +24,7 @@ async fn every_answer_keeps_the_draft_as_text() {
         (
             "version=1&step=apply",
             64_600,
-            "too large for the web UI. Shorten it, or use <code",
+            "too large for the web UI. Shorten it, or apply it as a file with <code",
         ),
     ] {
         let agent = MockAgent::new();

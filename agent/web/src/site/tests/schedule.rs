@@ -49,3 +49,12 @@ async fn only_a_valid_form_changes_a_window() {
         assert_eq!(was_called(&agent, "Plan"), is_sent, "{form}: {page}");
     }
 }
+
+#[tokio::test]
+async fn a_refused_form_points_to_its_field_and_keeps_its_choices() {
+    let form = "at=tonight&zone=UTC&for=4h&drain=5m";
+    let page = post(&MockAgent::new(), "/patch/node-1/windows", form).await;
+    for part in ["href=\"#notes-at\"", "\"4h\" selected", "\"5m\" selected"] {
+        assert!(page.contains(part), "{part}: {page}");
+    }
+}

@@ -4,7 +4,7 @@ use super::{ORIGIN, fetch, request, text_of, tunnel};
 use crate::Site;
 use crate::testing::MockAgent;
 use ha_core::state::trust::Access;
-use ha_proto::control::FirstSteps;
+use ha_proto::control::{FirstSteps, NodeStatus};
 use std::sync::Arc;
 
 pub(super) async fn get(agent: &Arc<MockAgent>, path: &str, role: Access) -> String {
@@ -83,6 +83,58 @@ async fn a_removal_states_its_consequences_and_spares_the_vip_owner() {
     assert!(page.contains("Move the VIP away") && !was_called(&agent, "RemoveMember"));
     let page = post(&agent, "/nodes/node-2/remove", "").await;
     assert!(page.contains("Stop-Service") && was_called(&agent, "RemoveMember"));
+}
+
+#[tokio::test]
+async fn a_removal_that_would_end_the_quorum_is_not_offered() {
+    let agent = MockAgent::new();
+    agent.status.lock().unwrap().nodes.push(NodeStatus {
+        name: "node-3".into(),
+        state: "unreachable".into(),
+        voter: true,
+        ..NodeStatus::default()
+    });
+    for (node, is_offered) in [("node-2", false), ("node-3", true)] {
+        let page = get(&agent, &format!("/nodes/{node}/remove"), Access::Admin).await;
+        assert_eq!(
+            page.contains(&format!(">Remove {node}<")),
+            is_offered,
+            "{page}"
+        );
+        assert_eq!(
+            page.contains("bring back or remove node-3"),
+            !is_offered,
+            "{page}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_failed_replacement_starts_again_as_one() {
+    let path = "/join/progress?id=unknown&replace=node-2";
+    let page = get(&MockAgent::new(), path, Access::Admin).await;
+    assert!(page.contains("href=\"/join?replace=node-2\""), "{page}");
+}
+
+#[tokio::test]
+async fn tools_shows_the_latest_scheduled_backup() {
+    let page = get(&MockAgent::new(), "/tools", Access::Viewer).await;
+    assert!(page.contains("2027-01-15 07:00:00 UTC"), "{page}");
+}
+
+#[tokio::test]
+async fn a_reload_after_a_refused_form_leads_to_its_page() {
+    let agent = MockAgent::new();
+    let site = Site::new(agent.clone());
+    for (path, page) in [
+        ("/tools/backup", "/tools"),
+        ("/patch/node-1/windows/cancel", "/patch/node-1/windows"),
+        ("/leave", "/"),
+    ] {
+        let headers = [("accept", "text/html")];
+        let answer = fetch(&site, path, &headers, tunnel(&agent, Access::Admin)).await;
+        assert_eq!(answer.headers()["location"], page);
+    }
 }
 
 #[tokio::test]
