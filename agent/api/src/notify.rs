@@ -13,7 +13,7 @@ use crate::error::RequestError;
 use crate::member_client::{MemberClient, Members, channel_pool};
 use crate::permissions::{Caller, Permission, authorize};
 use crate::trust::secrets::open_secret;
-use attempts::AttemptLog;
+use attempts::{AttemptLog, RunningTest};
 use ha_config::zone::minute_of_day;
 use ha_core::base::sync::lock;
 use ha_core::base::units::millis;
@@ -187,17 +187,34 @@ impl Notifications {
         sent: &Result<Delivered, DeliveryError>,
     ) {
         let attempt = pb::NotifyAttempt {
-            channel: notify.name.clone(),
-            at_ms: self.cx.env.clock.wall().0,
-            node: self.cx.member.name.clone(),
-            subject: message.subject(),
-            is_test: !matches!(purpose, Purpose::Delivery),
             is_accepted: sent.is_ok(),
             error: match sent {
                 Ok(delivered) => delivered.warning().unwrap_or_default(),
                 Err(error) => error.text.clone(),
             },
+            ..self.without_result(notify, message, purpose)
         };
+        self.record(notify, attempt);
+    }
+
+    fn without_result(
+        &self,
+        notify: &NotifyChannel,
+        message: &Message,
+        purpose: Purpose,
+    ) -> pb::NotifyAttempt {
+        pb::NotifyAttempt {
+            channel: notify.name.clone(),
+            at_ms: self.cx.env.clock.wall().0,
+            node: self.cx.member.name.clone(),
+            subject: message.subject(),
+            is_test: !matches!(purpose, Purpose::Delivery),
+            is_accepted: false,
+            error: String::new(),
+        }
+    }
+
+    fn record(&self, notify: &NotifyChannel, attempt: pb::NotifyAttempt) {
         let facts = self.cx.consensus.facts();
         let mut log = lock(&self.attempts);
         log.retain(&facts.config.notifies);
@@ -281,6 +298,14 @@ impl Notifications {
         })?;
         let began = self.cx.env.clock.now();
         let message = message::for_test(&self.cx, &facts, notify, r.by);
+        self.record(
+            notify,
+            self.without_result(notify, &message, Purpose::ManualTest),
+        );
+        let _running = RunningTest {
+            log: &self.attempts,
+            channel: &notify.name,
+        };
         let sent = self.send(notify, &message, Purpose::ManualTest).await;
         self.remember(notify, &message, Purpose::ManualTest, &sent);
         let failed = match sent {

@@ -1,14 +1,17 @@
 //! Remembers this node's recent deliveries and tests, and collects those of the other nodes.
 //!
-//! The record is only for display, so it is neither replicated nor stored.
+//! The record is only for display, so it is neither replicated nor stored. A test that is neither
+//! accepted nor has an error is still running.
 
 use crate::context::Context;
 use crate::member_client::Members;
 use futures_util::future::join_all;
+use ha_core::base::sync::lock;
 use ha_core::model::{Destination, NotifyChannel};
 use ha_proto::control as pb;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::sync::Mutex;
 use std::time::Duration;
 
 /// The messages that a node remembers for each channel, besides the last delivery and test.
@@ -69,6 +72,25 @@ impl AttemptLog {
     }
 }
 
+/// Fails a test that ends without a result. A caller that stops waiting cancels its request.
+pub(super) struct RunningTest<'a> {
+    pub(super) log: &'a Mutex<AttemptLog>,
+    pub(super) channel: &'a str,
+}
+
+impl Drop for RunningTest<'_> {
+    fn drop(&mut self) {
+        let mut log = lock(self.log);
+        if let Some(channel) = log.0.get_mut(self.channel)
+            && let Some(test) = &mut channel.test
+            && !test.is_accepted
+            && test.error.is_empty()
+        {
+            test.error = "the receiver did not answer in time; the message may still arrive".into();
+        }
+    }
+}
+
 /// Adds the attempts of the other nodes, each of which may have been the leader.
 pub(super) async fn add_other_nodes(
     cx: &Context,
@@ -105,6 +127,25 @@ pub(super) async fn add_other_nodes(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_test_that_is_abandoned_has_failed() {
+        let to = Destination::Action { name: "a".into() };
+        for has_passed in [true, false] {
+            let log = Mutex::new(AttemptLog::default());
+            let test = pb::NotifyAttempt {
+                is_test: true,
+                is_accepted: has_passed,
+                ..Default::default()
+            };
+            lock(&log).record(&to, test);
+            drop(RunningTest {
+                log: &log,
+                channel: "",
+            });
+            assert_eq!(lock(&log).list()[0].error.is_empty(), has_passed);
+        }
+    }
 
     #[test]
     fn retries_count_once_and_failures_do_not_displace_the_last_delivery() {

@@ -10,8 +10,27 @@ use ha_core::state::trust::Access;
 use ha_proto::control::{NotifiesReply, NotifyAttempt, NotifyAttemptsReply, NotifyInfo};
 use maud::{Markup, html};
 
-/// The message about a successful or a failed test.
-pub type TestResult = Result<String, String>;
+/// The query parameter with the channel whose test the page reports.
+pub const TESTED: &str = "tested";
+/// The field and the query parameter with the time of that channel's previous test.
+pub const AFTER: &str = "after";
+
+/// The test that the user has just asked for.
+#[derive(Clone, Copy)]
+pub enum Tested<'a> {
+    Nothing,
+    /// The agent's reason for having no result.
+    Refused(&'a str),
+    /// The test is the channel's latest, unless that is no newer than `after_ms`.
+    Channel {
+        channel: &'a str,
+        after_ms: u64,
+    },
+}
+
+pub fn result_url(channel: &str, after_ms: u64) -> String {
+    format!("/alerts?{TESTED}={}&{AFTER}={after_ms}", encoded(channel))
+}
 
 /// The recent messages that a card lists.
 const MESSAGES_MAX: usize = 10;
@@ -44,8 +63,23 @@ pub fn alerts(
     frame: Frame<'_>,
     channels: Result<&NotifiesReply, &str>,
     recent: &NotifyAttemptsReply,
-    tested: Option<TestResult>,
+    tested: Tested<'_>,
 ) -> Markup {
+    let mut poll = String::new();
+    let banner = match tested {
+        Tested::Nothing => html! {},
+        Tested::Refused(why) => {
+            html! { p #tested .note.bad role="alert" { "The test failed: " (text(why)) "." } }
+        }
+        Tested::Channel { channel, after_ms } => {
+            let mut attempts = recent.attempts.iter();
+            let test = attempts.find(|a| a.is_test && a.channel == channel && a.at_ms > after_ms);
+            if test.is_some_and(is_running) {
+                poll = result_url(channel, after_ms);
+            }
+            test_result(test)
+        }
+    };
     let main = html! {
         div.head {
             h1 { "Alerts" }
@@ -53,11 +87,7 @@ pub fn alerts(
                 a.button.go href="/alerts/add" { "Add channel" }
             }
         }
-        @match &tested {
-            Some(Ok(message)) => { p #tested .note.good role="status" { (text(message)) } }
-            Some(Err(message)) => { p #tested .note.bad role="alert" { (text(message)) } }
-            None => {}
-        }
+        (banner)
         @match channels {
             Err(why) => { p.note.bad { "The state of the channels is unknown: " (prose(why)) } }
             Ok(reply) => {
@@ -72,7 +102,36 @@ pub fn alerts(
             }
         }
     };
+    let frame = Frame {
+        poll: &poll,
+        auto_reload: !poll.is_empty(),
+        ..frame
+    };
     page(frame, main)
+}
+
+fn is_running(attempt: &NotifyAttempt) -> bool {
+    !attempt.is_accepted && attempt.error.is_empty()
+}
+
+fn test_result(test: Option<&NotifyAttempt>) -> Markup {
+    html! {
+        @match test {
+            None => { p #tested .note.bad role="alert" { "The result of the test is unknown. Send another test." } }
+            // The script loads the whole page again once this element is gone.
+            Some(test) if is_running(test) => {
+                div #progress { p #tested .note role="status" { (test.node) " is waiting for the receiver. This can take more than a minute." } }
+            }
+            Some(test) if test.error.is_empty() => {
+                p #tested .note.good role="status" { "Test message sent by " (test.node) " to the channel " (test.channel) "." }
+            }
+            Some(test) => { p #tested .note.bad role="alert" {
+                "The test from " (test.node)
+                @if test.is_accepted { " failed for some recipients: " } @else { " failed: " }
+                (text(&test.error))
+            } }
+        }
+    }
 }
 
 fn introduction(frame: Frame<'_>) -> Markup {
@@ -121,13 +180,14 @@ fn card(frame: Frame<'_>, channel: &NotifyInfo, attempts: &[NotifyAttempt]) -> M
                     @else { "None recorded" }
                 } }
                 div { dt { "Last test" } dd {
-                    @if let Some(test) = test { (time(test.at_ms)) (outcome(test, "Passed")) } @else { "None recorded" }
+                    @if let Some(test) = test { (time(test.at_ms)) (outcome(test)) } @else { "None recorded" }
                     @if channel.test_interval_ms > 0 { span.line { "Periodic test every " (span(channel.test_interval_ms)) } }
                 } }
             }
             @if allows(frame, Access::Operator) {
                 form.buttons method="post" action="/alerts" {
                     (hidden("token", frame.token)) (hidden("name", &channel.name))
+                    (hidden(AFTER, &test.map_or(0, |test| test.at_ms).to_string()))
                     button { "Send a test" }
                     @if allows(frame, Access::Admin) {
                         a.button href={ "/edit/channel?name=" (encoded(&channel.name)) } { "Edit" }
@@ -140,7 +200,7 @@ fn card(frame: Frame<'_>, channel: &NotifyInfo, attempts: &[NotifyAttempt]) -> M
                     ol { @for message in messages.iter().take(MESSAGES_MAX) { li {
                         span.line.quiet { (time(message.at_ms)) }
                         (without_url_secrets(&message.subject))
-                        @if !message.error.is_empty() { (outcome(message, "Sent")) }
+                        @if !message.error.is_empty() { (outcome(message)) }
                     } } }
                 }
             }
@@ -151,9 +211,10 @@ fn card(frame: Frame<'_>, channel: &NotifyInfo, attempts: &[NotifyAttempt]) -> M
 fn badge(channel: &NotifyInfo, latest: Option<&NotifyAttempt>) -> Markup {
     // `failed` does not cover a test that a user sent.
     let is_failing =
-        !channel.failed.is_empty() || latest.is_some_and(|a| a.is_test && !a.is_accepted);
+        !channel.failed.is_empty() || latest.is_some_and(|a| a.is_test && !a.error.is_empty());
     html! {
         @if is_failing { span.badge.bad { "Failing" } }
+        @else if latest.is_some_and(is_running) { span.badge { "Testing" } }
         @else if channel.waiting > 0 { span.badge.warning { (count(channel.waiting, "event")) " queued" } }
         @else if latest.is_some_and(|a| !a.error.is_empty()) { span.badge.warning { "Last attempt had an error" } }
         @else if latest.is_some() { span.badge.good { "Working" } }
@@ -173,10 +234,13 @@ fn selection(channel: &NotifyInfo) -> Markup {
     }
 }
 
-fn outcome(attempt: &NotifyAttempt, success: &str) -> Markup {
+fn outcome(attempt: &NotifyAttempt) -> Markup {
     html! {
         span.line.bad[!attempt.error.is_empty()] {
-            @if attempt.is_accepted { (success) } @else { "Failed" }
+            @if is_running(attempt) { "Running" }
+            @else if attempt.error.is_empty() { "Passed" }
+            @else if attempt.is_accepted { "Failed for some recipients" }
+            @else { "Failed" }
             " on " (attempt.node)
             @if !attempt.error.is_empty() { ": " (text(&attempt.error)) }
         }
@@ -236,6 +300,41 @@ mod tests {
         ] {
             let card = card(Frame::default(), &channel, &attempts[skipped..]).into_string();
             assert!(card.contains(words), "{words}: {card}");
+        }
+    }
+
+    #[test]
+    fn the_banner_and_the_card_agree_about_a_test() {
+        let channels = NotifiesReply {
+            notifies: vec![NotifyInfo::default()],
+            may_be_old: None,
+        };
+        for (is_accepted, error, after_ms, banner, card) in [
+            (true, "", 0, "message sent", "Working"),
+            (true, "", 7, "is unknown", "Passed"),
+            (false, "", 0, "is waiting", "Testing"),
+            (false, "no answer", 0, "failed: no answer", "Failing"),
+            (true, "550", 0, "failed for some", "Failed for some"),
+        ] {
+            let test = NotifyAttempt {
+                at_ms: 7,
+                is_test: true,
+                is_accepted,
+                error: error.into(),
+                ..NotifyAttempt::default()
+            };
+            let is_polled = is_running(&test);
+            let recent = NotifyAttemptsReply {
+                attempts: vec![test],
+                silent: Vec::new(),
+            };
+            let tested = Tested::Channel {
+                channel: "",
+                after_ms,
+            };
+            let page = alerts(Frame::default(), Ok(&channels), &recent, tested).into_string();
+            assert!(page.contains(banner) && page.contains(card), "{page}");
+            assert_eq!(page.contains("data-poll=\"/alerts"), is_polled, "{page}");
         }
     }
 
