@@ -1,6 +1,7 @@
 //! Applies, compares and rolls back configurations, and lists their history.
 
 mod check_secrets;
+pub(crate) mod label_servers;
 pub(crate) mod notes;
 pub(crate) mod timing;
 mod undone;
@@ -9,11 +10,12 @@ use crate::config::notes::{LiveState, apply_notes};
 use crate::context::Context;
 use crate::direct;
 use crate::error::{RequestError, rejection_error};
-use crate::node_checks::{Change, NodeChecks, line_of};
+use crate::node_checks::{Change, NodeChecks, edits_vip_check, line_of, possible_owners};
 use crate::trust::secrets;
 use crate::web_access::settings::port_problem;
 use crate::work_queue::{QueuePermit, WorkQueue};
 use check_secrets::Delivered;
+use ha_config::cluster_file::check_new_service_names;
 use ha_config::{
     NodeNames, PROBLEMS_MAX, Problem, address_warnings, check_new_addresses, cluster_warnings,
     extract_secrets, leaving_serve_problems, node_address_problems, parse_cluster, refuse_masked,
@@ -22,7 +24,6 @@ use ha_config::{
 use ha_core::base::id::NodeId;
 use ha_core::base::version::RecordVersion;
 use ha_core::control::controller::NodeReport;
-use ha_core::model::diff::displayed_changes;
 use ha_core::model::{ClusterConfig, TimingSettings, node_address};
 use ha_core::state::command::{Command, Outcome, Rejection};
 use ha_core::state::events::EventKind;
@@ -33,7 +34,7 @@ use ha_proto::control as pb;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
-use timing::{ActiveText, ClusterTiming};
+use timing::{ClusterTiming, TextWithTiming};
 
 /// From this version on, the state tells edits from files.
 const EDITS_SINCE: RecordVersion = RecordVersion(7);
@@ -48,26 +49,53 @@ fn wire_problem(p: Problem) -> pb::ConfigProblem {
     }
 }
 
+/// When the health checks of a configuration are tried.
+#[derive(Clone, Copy)]
+enum TryChecks {
+    Never,
+    /// Only such a check can cause a refusal.
+    IfVipCheckIsEdited,
+    IfAnythingChanges,
+}
+
 /// Validates and proposes configurations.
 pub(crate) struct ConfigService {
     cx: Arc<Context>,
     /// Parses one configuration at a time.
     queue: WorkQueue,
     nodes: Arc<NodeChecks>,
-    active_text: ActiveText,
+    text_with_timing: TextWithTiming,
 }
 
 impl ConfigService {
     pub(crate) fn new(cx: Arc<Context>, nodes: Arc<NodeChecks>) -> Self {
         ConfigService {
             nodes,
-            active_text: ActiveText::default(),
+            text_with_timing: TextWithTiming::default(),
             queue: WorkQueue::default(),
             cx,
         }
     }
 
     pub async fn apply(&self, r: pb::ApplyRequest) -> Result<pb::ApplyReply, RequestError> {
+        let trial = if r.dry_run {
+            TryChecks::Never
+        } else {
+            TryChecks::IfVipCheckIsEdited
+        };
+        self.submit(r, trial).await
+    }
+
+    /// An admin's dry run, which also tries the new health checks.
+    pub(crate) async fn review(&self, r: pb::ApplyRequest) -> Result<pb::ApplyReply, RequestError> {
+        self.submit(r, TryChecks::IfAnythingChanges).await
+    }
+
+    async fn submit(
+        &self,
+        r: pb::ApplyRequest,
+        trial: TryChecks,
+    ) -> Result<pb::ApplyReply, RequestError> {
         let file = if r.file.is_empty() {
             "cluster.toml".to_owned()
         } else {
@@ -86,7 +114,9 @@ impl ConfigService {
             reachable: timing::reachable(&snapshot),
         };
         let place = self.queue.reserve(r.dry_run)?;
-        let (known, mut text) = (facts.clone(), r.text);
+        let owners = possible_owners(&facts, &snapshot);
+        let known = facts.clone();
+        let mut text = r.text.clone();
         let live = self.cx.trust.live();
         let now = LiveState {
             counters: self.cx.data_plane.counters(),
@@ -108,6 +138,13 @@ impl ConfigService {
             Ok(valid) => valid,
             Err(problems) => return Ok(refused(&facts, problems)),
         };
+        if let Some(shared) = valid.shared_names.take() {
+            // A file or a version from an earlier release must remain usable.
+            if !r.from_file && !r.keep_timing {
+                return Ok(refused(&facts, shared));
+            }
+            valid.warnings.extend(shared.iter().map(Problem::to_string));
+        }
         if !valid.undone.is_empty() && !r.dry_run && !r.force {
             return Err(RequestError::needs_force(format!(
                 "{file} would undo what was edited since a file was last applied: {}; nothing was changed. Copy those edits from `ha-cli config show` into the file, or use --force to undo them",
@@ -141,6 +178,22 @@ impl ConfigService {
         match self.nodes.ask_all(&change, &snapshot.unreachable).await {
             Ok(warnings) => valid.warnings.extend(warnings),
             Err(problems) => return Ok(refused(&facts, problems)),
+        }
+        let is_tried = match trial {
+            TryChecks::Never => false,
+            TryChecks::IfVipCheckIsEdited => edits_vip_check(&facts.config, &valid.config),
+            TryChecks::IfAnythingChanges => !valid.changes.is_empty(),
+        };
+        if is_tried {
+            // The secrets that the file delivers are not stored yet, so the trial needs them inline.
+            let change = Change {
+                text: &r.text,
+                ..change
+            };
+            match self.nodes.try_checks(&change, &owners).await {
+                Ok(warnings) => valid.warnings.extend(warnings),
+                Err(problems) => return Ok(refused(&facts, problems)),
+            }
         }
         if r.dry_run {
             return Ok(pb::ApplyReply {
@@ -253,6 +306,7 @@ impl ConfigService {
         if let Some(h) = facts.history.iter().find(|h| Some(h.version) == wanted) {
             let snapshot = self.cx.controller_status(self.cx.env.clock.now()).await?;
             let place = self.queue.reserve(false)?;
+            let owners = possible_owners(&facts, &snapshot);
             let (known, wanted, reports) = (facts.clone(), h.clone(), snapshot.reports);
             let check = move || {
                 let file = ("cluster.toml", &*wanted.text);
@@ -286,6 +340,12 @@ impl ConfigService {
             match self.nodes.ask_all(&change, &snapshot.unreachable).await {
                 Ok(found) => warnings = [found, ha_config::unusable_addresses(&h.config)].concat(),
                 Err(problems) => return Ok(refused(&facts, problems)),
+            }
+            if edits_vip_check(&facts.config, &h.config) {
+                match self.nodes.try_checks(&change, &owners).await {
+                    Ok(found) => warnings.extend(found),
+                    Err(problems) => return Ok(refused(&facts, problems)),
+                }
             }
         }
         let command = Command::Rollback {
@@ -336,12 +396,10 @@ impl ConfigService {
         let versions = if r.version > 0 {
             let found = facts.history.iter().find(|h| h.version == r.version);
             let found = found.ok_or_else(|| version_not_found(r.version, may_be_old.as_ref()))?;
-            let mut shown = one(found, found.text.clone());
-            if found.version == facts.config_version {
-                shown.text = self.active_text.of(found, self.timing(&facts)).await;
-                if facts.edit_base.is_some() {
-                    shown.export_mark = undone::export_mark(found);
-                }
+            let timing = timing::during(&facts, found.version).unwrap_or(self.timing(&facts));
+            let mut shown = one(found, self.text_with_timing.of(found, timing).await);
+            if found.version == facts.config_version && facts.edit_base.is_some() {
+                shown.export_mark = undone::export_mark(found);
             }
             vec![shown]
         } else {
@@ -399,6 +457,8 @@ struct ValidatedConfig {
     warnings: Vec<String>,
     delivered: Delivered,
     undone: Vec<String>,
+    /// The services that the change gives one name.
+    shared_names: Option<Vec<Problem>>,
 }
 
 /// Parses and validates a file. This is slow for large files.
@@ -433,18 +493,19 @@ fn validate(
         return Err(problems);
     }
     let names = NodeNames::of_cluster(facts);
+    let service_names = check_new_service_names(file, text, facts.written(), &parsed.config);
     Ok(ValidatedConfig {
+        shared_names: service_names.err().map(|problems| problems.0),
         warnings: [
             cluster_warnings(file, text, &names),
             address_warnings(file, text, &parsed.config),
             names.case_warnings(),
-            notes::required_action_warnings(&facts.config, &parsed.config),
             notes::loopback_warnings(facts.written(), &parsed.config),
         ]
         .concat(),
         changes: [
             timing::changes(retiming),
-            displayed_changes(facts.written(), &parsed.config),
+            label_servers::changes(facts, facts.written(), &parsed.config),
         ]
         .concat(),
         notes: apply_notes(facts, &parsed, now)
@@ -472,7 +533,7 @@ pub(crate) fn version_changes(facts: &Facts, version: u64) -> Option<Vec<String>
     Some(
         [
             timing::version_changes(facts, version),
-            displayed_changes(&old, &new),
+            label_servers::changes(facts, &old, &new),
         ]
         .concat(),
     )

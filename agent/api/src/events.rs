@@ -1,7 +1,7 @@
 //! Streams the cluster's event log and describes its events.
 
 use crate::conditions::{ConditionWatch, describe_fault};
-use crate::config::{active_when_applied, compared};
+use crate::config::{active_when_applied, compared, label_servers};
 use crate::context::Context;
 use crate::context::quorum::QuorumLoss;
 use crate::error::RequestError;
@@ -248,12 +248,11 @@ fn stale_marker(loss: QuorumLoss) -> pb::EventRecord {
 /// Describes an event. A configuration event lists its changes while both versions are retained.
 pub(crate) fn describe_event(facts: &Facts, what: &EventKind, wording: Wording) -> String {
     // The audit logs of all nodes must match, and releases before 0.4.0 hide no credentials.
-    let changes = match wording {
-        Wording::Display => diff::displayed_changes,
-        Wording::Audit if precedes_redaction(facts, what) => diff::unredacted_changes,
-        Wording::Audit => diff::changes,
-    };
-    describe(facts, what, wording, changes)
+    describe(facts, what, wording, |old, new| match wording {
+        Wording::Display => label_servers::changes(facts, old, new),
+        Wording::Audit if precedes_redaction(facts, what) => diff::unredacted_changes(old, new),
+        Wording::Audit => diff::changes(old, new),
+    })
 }
 
 /// Whether this is a configuration that was applied before record version 3 was active.
@@ -265,7 +264,7 @@ fn describe(
     facts: &Facts,
     what: &EventKind,
     wording: Wording,
-    changes: fn(&ClusterConfig, &ClusterConfig) -> Vec<String>,
+    changes: impl Fn(&ClusterConfig, &ClusterConfig) -> Vec<String>,
 ) -> String {
     let mut line = what.text(wording);
     if let EventKind::ConfigApplied { version } = what {

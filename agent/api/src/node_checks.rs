@@ -7,6 +7,8 @@
 pub mod survivors;
 mod trial;
 
+pub(crate) use trial::{edits_vip_check, possible_owners};
+
 use crate::context::Context;
 use crate::error::RequestError;
 use crate::member_client::{MemberError, Members};
@@ -14,7 +16,7 @@ use crate::work_queue::WorkQueue;
 use futures_util::future::{OptionFuture, join, join_all};
 use ha_config::{PROBLEMS_MAX, Problem, parse_cluster};
 use ha_core::base::id::NodeId;
-use ha_core::base::text::printable;
+use ha_core::base::text::{listed, printable};
 use ha_core::model::{AdminState, ClusterConfig, FrontendIndex, Member, Role, Source};
 use ha_node::environment::Boxed;
 use ha_proto::control as pb;
@@ -25,6 +27,8 @@ use std::time::Duration;
 /// Below the default timeouts of `ha-cli`: 5 s for a dry run, and 15 s for a change.
 const DRY_RUN_WITHIN: Duration = Duration::from_secs(3);
 const CHANGE_WITHIN: Duration = Duration::from_secs(8);
+/// Further nodes with the same finding are only counted.
+const NAMED_MAX: usize = 8;
 
 /// This machine's part in the check.
 pub trait ConfigChecker: Send + Sync {
@@ -56,6 +60,15 @@ pub(crate) struct Change<'a> {
     pub(crate) is_dry_run: bool,
 }
 
+/// What one or more nodes have found.
+#[derive(PartialEq)]
+struct Objection {
+    key: String,
+    found: String,
+    remedy: String,
+    refuses: bool,
+}
+
 impl NodeChecks {
     pub(crate) fn new(cx: Arc<Context>) -> NodeChecks {
         NodeChecks {
@@ -76,7 +89,7 @@ impl NodeChecks {
         r: pb::CheckConfigRequest,
     ) -> Result<pb::CheckConfigReply, RequestError> {
         if r.try_checks {
-            return self.try_local_checks(r.text).await;
+            return self.try_local_checks(r).await;
         }
         let missing = || RequestError::unimplemented("this agent cannot check a configuration");
         let checker = self.checker.get().ok_or_else(missing)?;
@@ -128,33 +141,50 @@ impl NodeChecks {
         if adds_survivors {
             survivors::require_beacons(&servers, &mut answers);
         }
-        let (mut warnings, mut problems) = (Vec::new(), Vec::new());
+        let mut warnings = Vec::new();
+        let mut objections: Vec<(Objection, Vec<&str>)> = Vec::new();
         for (member, answer) in servers.iter().zip(answers) {
-            let node = &member.name;
+            let node = member.name.as_str();
             let findings = answer.map(|reply| reply.findings).unwrap_or_else(|why| {
                 warnings.push(format!(
-                    "{node} was not checked, because {why}: run `ha-agent preflight --cluster FILE` there"
+                    "{node} was not checked, because {why}: watch its state after the change, or run `ha-agent preflight --cluster FILE` there"
                 ));
                 Vec::new()
             });
             let is_in_service = facts.admin_of(member.id) < AdminState::Maintenance;
-            for finding in findings.iter().take(PROBLEMS_MAX) {
-                let [found, remedy] = [&finding.found, &finding.remedy].map(|text| one_line(text));
-                match finding.failed
-                    && (is_in_service || adds_survivors && finding.key == survivors::KEY)
-                {
-                    false => warnings.push(format!("{node}: {found}: {remedy}")),
-                    true => problems.push(Problem {
-                        file: change.file.to_owned(),
-                        line: line_of(
-                            change.text,
-                            finding.key.rsplit('.').next().unwrap_or_default(),
-                        ),
-                        key: finding.key.clone(),
-                        found: format!("a change that {node} cannot carry out: {found}"),
-                        remedy,
-                    }),
+            for finding in findings.into_iter().take(PROBLEMS_MAX) {
+                let objection = Objection {
+                    found: one_line(&finding.found),
+                    remedy: one_line(&finding.remedy),
+                    refuses: finding.failed
+                        && (is_in_service || adds_survivors && finding.key == survivors::KEY),
+                    key: finding.key,
+                };
+                match objections.iter_mut().find(|(known, _)| *known == objection) {
+                    Some((_, nodes)) => nodes.push(node),
+                    None => objections.push((objection, vec![node])),
                 }
+            }
+        }
+        let mut problems = Vec::new();
+        for (objection, nodes) in objections {
+            let nodes = listed(nodes, NAMED_MAX);
+            let Objection {
+                key,
+                found,
+                remedy,
+                refuses,
+            } = objection;
+            if refuses {
+                problems.push(Problem {
+                    file: change.file.to_owned(),
+                    line: line_of(change.text, key.rsplit('.').next().unwrap_or_default()),
+                    key,
+                    found: format!("a change that {nodes} cannot carry out: {found}"),
+                    remedy,
+                });
+            } else {
+                warnings.push(format!("{nodes}: {found}: {remedy}"));
             }
         }
         problems.truncate(PROBLEMS_MAX);

@@ -64,7 +64,12 @@ pub fn form(draft: &Draft, profile: &str) -> Result<EditForm> {
         Field::new("name", "Name", Input::Text)
             .value(suggested)
             .help("For example Office printing.")
-            .keys(&["frontend.name", "backend.name", "group.name"])
+            .keys(&[
+                "frontend.name",
+                "frontend.display_name",
+                "backend.name",
+                "group.name",
+            ])
             .required(true),
     ];
     fields.extend(
@@ -86,7 +91,8 @@ pub fn form(draft: &Draft, profile: &str) -> Result<EditForm> {
             .required(true),
         Field::new("failover_only", "Failover only", Input::Flag)
             .value(if draft.config.is_failover_only() { "1" } else { "" })
-            .help("Do not balance: the VIP owner serves all clients, so the name and the servers are not used. Windows nodes in native mode need this."),
+            .help("Do not balance: the VIP owner serves all clients, so the name and the servers are not used. Windows nodes in native mode need this. The application must already run.")
+            .keys(&["virtual_ip.check"]),
     ]);
     let title = match profile.name {
         BLANK_PROFILE => "Add a service".to_owned(),
@@ -160,7 +166,7 @@ fn add_local(draft: &mut Draft, template: &Item, virtual_ip: &str) {
     let all = names(draft.document.as_item(), "virtual_ip");
     if let Some(at) = all.iter().position(|name| name == virtual_ip) {
         if draft.document["virtual_ip"][at].get("check").is_some() {
-            draft.notes.push(format!("virtual IP {virtual_ip} keeps the intervals of its check and any `warmup`, instead of the profile's: compare them with `ha-cli profile new`. An `expected_up` applies to the combined check"));
+            draft.notes.push(format!("virtual IP {virtual_ip} keeps the intervals of its check and any `warmup`, instead of the profile's (see docs/reference/profiles.md). An `expected_up` applies to the combined check"));
         }
         ha_config_profiles::serve_locally(template, &mut draft.document["virtual_ip"][at]);
     }

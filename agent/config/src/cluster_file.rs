@@ -25,7 +25,7 @@ mod virtual_ip;
 
 pub use check::kind_options;
 pub use direct::{direct_line, direct_owner_problem};
-pub use display_names::DISPLAY_NAME_MAX;
+pub use display_names::{DISPLAY_NAME_MAX, check_new_service_names};
 pub use survivors::leaving_serve_problems;
 
 use crate::backup_schedule::{self, RawBackupSchedule};

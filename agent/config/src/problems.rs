@@ -6,6 +6,7 @@ use regex::Regex;
 use std::fmt;
 use std::sync::LazyLock;
 use toml::Spanned;
+use toml::de::DeTable;
 
 /// One error in a configuration file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -130,6 +131,11 @@ impl<'a> Checker<'a> {
             let remedy = format!("add a line `{key} = ...` at the top of the file");
             return self.problem(0, key, "no value for this required key", remedy);
         }
+        if let Some(start) = self.unclosed_list(at) {
+            let key = self.line_text(start).split('=').next().unwrap_or_default();
+            let key = cut(key.trim(), KEY_SHOWN);
+            return self.problem(start, &key, "a list without its end", "close it with `]`");
+        }
         let whole_line = self.line_text(at);
         let key = whole_line.split('=').next().unwrap_or("");
         let key = key.trim().trim_matches(['[', ']']);
@@ -144,6 +150,26 @@ impl<'a> Checker<'a> {
             .replacen("invalid type: sequence", "a list", 1)
             .replacen("invalid type: ", "the ", 1);
         self.problem(at, &key, &found, remedy);
+    }
+
+    /// The offset of a list whose missing `]` the parser noticed only at the next key or table,
+    /// which is at `at`.
+    fn unclosed_list(&self, at: usize) -> Option<usize> {
+        static STATEMENT: LazyLock<Regex> = LazyLock::new(|| {
+            Regex::new(r"^\s*(\[|[a-z_.]+\s*=)").expect("the pattern is constant")
+        });
+        static LIST: LazyLock<Regex> = LazyLock::new(|| {
+            Regex::new(r"(?m)^[ \t]*[a-z_.]+[ \t]*=[ \t]*\[").expect("the pattern is constant")
+        });
+        let before = self.text.get(..at)?;
+        let earlier_lines = &before[..before.rfind('\n')? + 1];
+        if !STATEMENT.is_match(self.line_text(at))
+            || DeTable::parse(self.text).is_ok()
+            || DeTable::parse(&format!("{earlier_lines}]")).is_err()
+        {
+            return None;
+        }
+        Some(LIST.find_iter(earlier_lines).last()?.start())
     }
 
     /// Runs `parse`, and replaces `from` with `to` in the keys of the problems that it records.

@@ -194,4 +194,14 @@ fn bind_mode_reports_why_it_cannot_serve_local_ports() {
     std::fs::write(&config, text).expect("cluster.toml");
     cluster.init_with(1, &config.display().to_string());
     wait_for_status(&cluster, 1, 2, "virtual IP db has `local_ports`");
+
+    // The repair is accepted, and the way back into the fault is not.
+    let repaired = file(&cluster, 1, "repaired.toml");
+    std::fs::write(&repaired, text.replace("local_ports = [5432]", "")).expect("repaired.toml");
+    wait::until("the repair", SOON, || {
+        cluster.cli(&["apply", "--yes", &repaired.to_string_lossy()])
+    });
+    let refused = cluster.cli(&["apply", "--yes", &config.to_string_lossy()]);
+    let refused = refused.expect_err("local ports");
+    assert!(refused.contains("bind mode does not support"), "{refused}");
 }

@@ -1,6 +1,7 @@
 //! How `ha-agent setup` and preflight lead a Windows server without Npcap to native mode.
 
 use ha_tests::cluster::{Cluster, Plan};
+use ha_tests::servers;
 use ha_tests::system::System as _;
 use ha_tests::wine::Windows;
 use serde_json::Value;
@@ -57,9 +58,13 @@ fn a_server_without_npcap_gets_native_mode() {
     );
     let file = cluster.topology().dir().join("failover.toml");
     std::fs::write(&file, text).unwrap();
+    // The cluster refuses a check that no node passes.
+    let first = cluster.machine(1);
+    let application = servers::sample(first, "paragon", &first.ip().to_string(), &[5022, 5555]);
     eventually("the failover-only form", || {
         cluster.cli(&["apply", &file.to_string_lossy(), "--yes"])
     });
+    drop(application);
     let set_arp_retries = |count: &str| {
         windows.must(&[
             "reg",

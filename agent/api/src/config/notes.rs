@@ -4,10 +4,10 @@ use crate::cross_checks::unused_labels;
 use crate::direct;
 use ha_config::{ClusterFile, backend_notes};
 use ha_core::base::id::{NodeId, ServerId};
+use ha_core::base::units::count;
 use ha_core::control::controller::NodeReport;
 use ha_core::control::hooks;
-use ha_core::model::check::CheckKind;
-use ha_core::model::{Backend, ClusterConfig, OnAllDown, SendProxy, Server, Source, exposed_ports};
+use ha_core::model::{Backend, ClusterConfig, SendProxy, Server, Source, exposed_ports};
 use ha_core::routing::proxy_stats::ProxyCounters;
 use ha_core::state::Facts;
 use std::collections::{BTreeMap, BTreeSet};
@@ -53,10 +53,13 @@ pub(crate) fn apply_notes(facts: &Facts, file: &ClusterFile, now: &LiveState) ->
                 "server {b}/{s} is removed: its direct connections cannot be counted, and may break. To let them finish, drain the server with a deadline first"
             );
         };
-        let sessions = sessions.saturating_add(direct);
-        format!(
-            "server {b}/{s} is removed: its {sessions} sessions continue until they end, and its clients move on their next connection. To close them, put the server into maintenance first"
-        )
+        match sessions.saturating_add(direct) {
+            0 => format!("server {b}/{s} is removed: its clients move on their next connection"),
+            open => format!(
+                "server {b}/{s} is removed with {}: sessions continue until they end, and clients move on their next connection. To close the sessions, put the server into maintenance first",
+                count(open.into(), "open session")
+            ),
+        }
     });
     let own = exposed_ports::warnings_for_members(new, &facts.members).into_iter();
     let mut all: Vec<String> = own.chain(unknown_nodes).chain(gone).collect();
@@ -100,33 +103,6 @@ fn directory_notes(facts: &Facts, new: &ClusterConfig) -> Vec<String> {
         );
     }
     notes
-}
-
-/// Warns about each action on which the ownership of the virtual IPs begins to depend. The nodes do
-/// not report which actions they define.
-pub(crate) fn required_action_warnings(old: &ClusterConfig, new: &ClusterConfig) -> Vec<String> {
-    let (old, new) = (required_actions(old), required_actions(new));
-    let added = new.difference(&old).map(|(vip, action)| {
-        format!(
-            "virtual_ip {vip}: the check runs the action {action} with on_all_down = \"release\", so all virtual IPs go down if no node defines that action: first add its [[action]] to agent.toml on every node and restart the agents"
-        )
-    });
-    added.take(NOTES_MAX).collect()
-}
-
-/// Each virtual IP with `on_all_down = "release"`, with each action that its check runs.
-fn required_actions(config: &ClusterConfig) -> BTreeSet<(&str, &str)> {
-    let mut found = BTreeSet::new();
-    for vip in &config.virtual_ips {
-        let check = vip.floating.check.iter();
-        let required = check.filter(|_| vip.floating.on_all_down == OnAllDown::Release);
-        for kind in required.flat_map(|check| check.kind.leaves()) {
-            if let CheckKind::Command { action } = kind {
-                found.insert((vip.name.as_str(), action.as_str()));
-            }
-        }
-    }
-    found
 }
 
 /// Warns about each server on a loopback address that is new, or whose ports change.
@@ -330,38 +306,20 @@ mod tests {
     fn notes_name_unknown_nodes_and_removed_servers() {
         let mut state = ClusterState::default();
         configure(&mut state, file([1, 2]).config);
-        for (direct, words) in [(Some(3), "its 3 sessions"), (None, "cannot be counted")] {
+        for (direct, words) in [
+            (Some(1), "with 1 open session:"),
+            (None, "cannot be counted"),
+        ] {
             let mut now = now();
             now.direct.insert(ServerId(2), direct);
             let notes = apply_notes(&state.facts, &file([1, 22]), &now);
             assert!(notes.iter().any(|n| n.contains(words)), "{notes:#?}");
         }
         let notes = apply_notes(&state.facts, &file([1, 22]), &now());
-        let gone = "server b/s2 is removed: its 0 sessions continue until they end";
+        let gone = "server b/s2 is removed: its clients move";
         assert!(notes.iter().any(|n| n.starts_with(gone)), "{notes:#?}");
         let unjoined = "server b/s22 is on node node-22, which has not joined";
         assert!(notes.iter().any(|n| n.starts_with(unjoined)), "{notes:#?}");
-    }
-
-    #[test]
-    fn a_required_check_with_a_new_action_causes_a_warning() {
-        let config = |check: &str, on_all_down: &str| {
-            let text = format!(
-                "[[virtual_ip]]\nname = \"db\"\naddress = \"10.0.0.100/24\"\nlocal_ports = \"all\"\ncheck = {{ {check} }}\non_all_down = \"{on_all_down}\"\n"
-            );
-            parse_cluster("c", &text).unwrap().config
-        };
-        let [kept, required] = ["keep", "release"].map(|word| config("command = \"chk\"", word));
-        let tcp = config("tcp = 53", "release");
-        for old in [&kept, &tcp] {
-            let warnings = required_action_warnings(old, &required);
-            assert!(
-                matches!(&warnings[..], [w] if w.contains("db: the check runs the action chk"))
-            );
-        }
-        for new in [&kept, &tcp, &required] {
-            assert_eq!(required_action_warnings(&required, new), [""; 0]);
-        }
     }
 
     #[test]

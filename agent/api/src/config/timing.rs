@@ -13,8 +13,7 @@ use ha_proto::control::TimingProgress;
 use std::collections::BTreeMap;
 use tokio::sync::Mutex;
 
-const KEPT: &str =
-    "a rollback keeps `timing` and `failover_timeout`: change them with `ha-cli apply`";
+const KEPT: &str = "a rollback keeps the timing and the failover timeout: change them under Settings > Timing in the web UI, or in cluster.toml";
 const HOW_TO_RESTART: &str = "one node at a time and the VIP owner last";
 
 /// The cluster's timing before a change.
@@ -242,21 +241,27 @@ pub(crate) fn progress(facts: &Facts, snapshot: &ControllerStatus) -> Option<Str
     ))
 }
 
-/// The active version's text with the running timing. The two differ after a rollback or a restore,
-/// and if the file omits the keys. A large file parses slowly, so the result is cached.
-#[derive(Default)]
-pub(super) struct ActiveText(Mutex<Option<(u64, String)>>);
+/// The timing while `version` was active, if it has changed since.
+pub(super) fn during(facts: &Facts, version: u64) -> Option<TimingSettings> {
+    let mut later = facts.history.iter().filter(|h| h.version > version);
+    later.find_map(|h| Some(h.retiming?.from))
+}
 
-impl ActiveText {
-    pub(super) async fn of(&self, active: &ConfigVersion, running: TimingSettings) -> String {
+/// A version's text with the timing that the cluster had. The two differ after a rollback or a
+/// restore, and if the file omits the keys. A large file parses slowly, so the last result is cached.
+#[derive(Default)]
+pub(super) struct TextWithTiming(Mutex<Option<(u64, String)>>);
+
+impl TextWithTiming {
+    pub(super) async fn of(&self, stored: &ConfigVersion, timing: TimingSettings) -> String {
         let mut cached = self.0.lock().await;
-        if let Some((_, text)) = cached.as_ref().filter(|(v, _)| *v == active.version) {
+        if let Some((_, text)) = cached.as_ref().filter(|(v, _)| *v == stored.version) {
             return text.clone();
         }
-        let text = active.text.clone();
-        match tokio::task::spawn_blocking(move || ha_config::with_timing(&text, running)).await {
-            Ok(text) => cached.insert((active.version, text)).1.clone(),
-            Err(_) => active.text.clone(),
+        let text = stored.text.clone();
+        match tokio::task::spawn_blocking(move || ha_config::with_timing(&text, timing)).await {
+            Ok(text) => cached.insert((stored.version, text)).1.clone(),
+            Err(_) => stored.text.clone(),
         }
     }
 }

@@ -63,6 +63,16 @@ async fn a_failover_timeout_needs_no_restart_and_survives_a_rollback() {
     let text = &shown.unwrap().into_inner().versions[0].text;
     assert!(text.contains("failover_timeout = \"4s\""), "{text}");
 
+    // An earlier version shows the timing that the cluster had then.
+    let later = apply(text.replace("fall = 3", "fall = 4"));
+    cluster.admin(2).apply(later).await.unwrap();
+    for (version, has_timeout) in [(1, false), (3, true)] {
+        let request = pb::ConfigHistoryRequest { version };
+        let shown = cluster.admin(2).config_history(request).await;
+        let text = &shown.unwrap().into_inner().versions[0].text;
+        assert_eq!(text.contains("failover_timeout"), has_timeout, "{text}");
+    }
+
     cluster.kill(1).await;
     sleep(Duration::from_secs(2)).await;
     assert_eq!(cluster.owners(), [1], "the longer lease lasts");

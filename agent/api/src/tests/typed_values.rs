@@ -68,3 +68,19 @@ async fn a_netmask_and_a_twelve_hour_clock_are_accepted() {
     let reply = send(&cluster, request).await;
     assert_eq!(reply.problems, []);
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_edit_cannot_give_two_services_one_name_but_a_file_only_gets_a_warning() {
+    let cluster = TestCluster::start(1, SITE).await;
+    let second = r#""app" }, { name = "lpd", display_name = "Raw", virtual_ip = "print", listeners = [515], backend = "app" }]"#;
+    let edit = apply(SITE.replace("\"app\" }]", second));
+    let file = pb::ApplyRequest {
+        from_file: true,
+        ..edit.clone()
+    };
+    let reply = send(&cluster, edit).await;
+    assert_eq!(reply.problems[0].key, "frontend.display_name");
+    let reply = send(&cluster, file).await;
+    assert_eq!(reply.version, 2);
+    assert!(reply.warnings.concat().contains("more than one service"));
+}

@@ -1,10 +1,11 @@
 //! The keys `display_name` and `port_names` of frontends, backends and virtual IPs.
 
 use super::RawCluster;
-use crate::problems::Checker;
+use crate::document::{Leaf, leaves};
+use crate::problems::{Checker, PROBLEMS_MAX, Problems, listed};
 use ha_core::base::text::{abbreviated, is_control};
-use ha_core::model::{DisplayNames, Naming};
-use std::collections::BTreeMap;
+use ha_core::model::{ClusterConfig, DisplayNames, Naming};
+use std::collections::{BTreeMap, BTreeSet};
 use toml::Spanned;
 
 /// The maximum length of a display name, in characters.
@@ -86,8 +87,60 @@ fn text(checker: &mut Checker<'_>, key: &str, raw: &Spanned<String>) -> String {
     name.to_owned()
 }
 
+/// Finds the services of `new` that share a name, unless they do so in `old` too. The parser accepts
+/// them, because earlier releases stored such files.
+///
+/// # Errors
+/// Returns one problem for each such name.
+pub fn check_new_service_names(
+    file: &str,
+    text: &str,
+    old: &ClusterConfig,
+    new: &ClusterConfig,
+) -> Result<(), Problems> {
+    let stored = shared_names(old);
+    let mut shared = shared_names(new);
+    shared.retain(|name, users| !stored.get(name).is_some_and(|known| users.is_subset(known)));
+    if shared.is_empty() {
+        return Ok(());
+    }
+    let leaves = leaves(text);
+    let mut checker = Checker::new(file, text);
+    for (name, users) in shared.iter().take(PROBLEMS_MAX) {
+        let leaf = leaves.iter().rfind(|leaf| names_service(leaf, name));
+        let found = format!(
+            "the name {:?} for more than one service ({})",
+            leaf.map_or(name, |leaf| &leaf.value),
+            listed(users.iter().copied())
+        );
+        let at = leaf.map_or(0, |leaf| leaf.span.start);
+        let remedy = "choose another name, so that pages and alerts tell the services apart";
+        checker.problem(at, "frontend.display_name", found, remedy);
+    }
+    checker.finish(Some(()))
+}
+
+/// The names that several frontends go by, in lower case, each with those frontends.
+fn shared_names(config: &ClusterConfig) -> BTreeMap<String, BTreeSet<&str>> {
+    let mut users = BTreeMap::<String, BTreeSet<&str>>::new();
+    for frontend in &config.frontends {
+        let name = config.display_names.service_name(&frontend.name);
+        let known = users.entry(name.to_lowercase()).or_default();
+        known.insert(&frontend.name);
+    }
+    users.retain(|_, frontends| frontends.len() > 1);
+    users
+}
+
+fn names_service(leaf: &Leaf, lower_case: &str) -> bool {
+    leaf.key == "display_name"
+        && leaf.probe.starts_with("\"frontend\"")
+        && leaf.value.trim().to_lowercase() == lower_case
+}
+
 #[cfg(test)]
 mod tests {
+    use super::check_new_service_names;
     use crate::parse_cluster;
     use ha_core::model::diff::displayed_changes;
 
@@ -105,6 +158,30 @@ mod tests {
         assert_eq!(names.backend_name("b"), "Büro 1");
         assert_eq!(names.port_name("b", 515), Some("LPD"));
         assert_eq!(named, plain);
+    }
+
+    #[test]
+    fn only_a_new_duplicate_of_a_service_name_is_a_problem() {
+        let site = |second: &str| {
+            format!(
+                "virtual_ip = [{{ name = 'v', address = '10.0.0.9/24' }}]
+frontend = [
+{{ name = 'printing', virtual_ip = 'v', listeners = [1], backend = 'b' }},
+{{ name = 'scan', virtual_ip = 'v', listeners = [2], backend = 'b', display_name = '{second}' }},
+]
+{}",
+                backend("")
+            )
+        };
+        let text = site("Printing");
+        let distinct = parse_cluster("c", &site("Scanning")).unwrap().config;
+        let shared = parse_cluster("c", &text).unwrap().config;
+        let problems = check_new_service_names("c", &text, &distinct, &shared).unwrap_err();
+        assert_eq!(problems.0[0].line, 4, "{problems}");
+        assert!(problems.0[0].found.ends_with("(printing, scan)"));
+        for new in [&shared, &distinct] {
+            assert_eq!(check_new_service_names("c", &text, &shared, new), Ok(()));
+        }
     }
 
     #[test]

@@ -68,6 +68,21 @@ fn each_value_that_a_remedy_recommends_is_accepted() {
     });
 }
 
+#[test]
+fn a_missing_bracket_is_reported_at_its_list() {
+    for list in ["[515", "[515 # LPD", "[\n  515,\n  9100"] {
+        for next in ["backend = 'b'", "\n[[backend]]"] {
+            let text = format!("[[frontend]]\nlisteners = {list}\n{next}\n");
+            let problem = parse_cluster("c", &text).unwrap_err().0.remove(0);
+            assert_eq!(
+                (problem.line, problem.key.as_str(), problem.remedy.as_str()),
+                (2, "listeners", "close it with `]`"),
+                "{text}"
+            );
+        }
+    }
+}
+
 fn try_each(rows: &[Recommended], good: &str, parse: impl Fn(&str) -> Result<(), Problems>) {
     for (from, to, refused, values) in rows {
         assert!(good.contains(from), "{from}");

@@ -7,7 +7,8 @@ use crate::request::PageRequest;
 use crate::response::{self, HttpResponse, status_of};
 use crate::view;
 use crate::view::edit::{EditPage, Review, diff};
-use ha_config_edit::{changed_lines, diff_lines};
+use ha_config::{parse_cluster, with_timing};
+use ha_config_edit::{FILE, changed_lines, diff_lines};
 use ha_proto::control::{ApplyRequest, ConfigVersion, RollbackRequest};
 use http::StatusCode;
 use tonic::{Code, Status};
@@ -105,7 +106,7 @@ async fn review(
         StatusCode::OK
     };
     reply.warnings.splice(..0, refusal);
-    let lines = offload(move || changed_lines(&active.text, &text)).await?;
+    let lines = offload(move || rollback_lines(&active.text, &text)).await?;
     let mut state = Form::default();
     state.set("version", newest.to_string());
     state.set("id", request.new_id()?);
@@ -122,6 +123,15 @@ async fn review(
         status,
         page(request, version, &state).review(&review),
     ))
+}
+
+/// The lines that a rollback changes. It keeps the timing, which the active text always states.
+fn rollback_lines(active: &str, earlier: &str) -> Vec<(char, String)> {
+    let restored = match parse_cluster(FILE, active) {
+        Ok(parsed) => with_timing(earlier, parsed.initial_timing()),
+        Err(_) => earlier.to_owned(),
+    };
+    changed_lines(active, &restored)
 }
 
 pub async fn roll_back(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
@@ -162,4 +172,19 @@ pub async fn roll_back(request: &PageRequest<'_>) -> Result<HttpResponse, Status
         }
     };
     review(request, Some(format!("Nothing was rolled back: {why}"))).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_difference_of_a_rollback_has_no_change_of_the_timing() {
+        let active = "[cluster]\nname = \"b\"\ntiming = \"wan\"\n";
+        let earlier = "[cluster]\nname = \"a\"\ntiming = \"lan\"\n";
+        let mut lines = rollback_lines(active, earlier);
+        lines.retain(|(sign, _)| *sign != ' ');
+        let expected = [('-', "name = \"b\""), ('+', "name = \"a\"")];
+        assert_eq!(lines, expected.map(|(sign, line)| (sign, line.to_owned())));
+    }
 }

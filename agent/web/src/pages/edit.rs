@@ -61,12 +61,20 @@ pub async fn submit(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
     }
     let mut edit = Edit::new(request, state::with_ticked(&held::conceal(request)?))?;
     match edit.submit().await {
-        Err(error) if !is_access_denied(&error) => Ok(response::page(
+        // Another attempt cannot help with these.
+        Err(error) if is_access_denied(&error) || error.code() == Code::NotFound => Err(error),
+        Err(error) => Ok(response::page(
             status_of(&error),
             edit.page().retry(error.message()),
         )),
         answer => answer,
     }
+}
+
+fn missing_target() -> Status {
+    Status::not_found(
+        "The service, server or channel does not exist. It may have been removed in the meantime.",
+    )
 }
 
 /// The active configuration, and the job's form for it.
@@ -173,7 +181,7 @@ impl<'a> Edit<'a> {
                 members,
                 form,
             })),
-            Err(error) if error.place == Place::Target => Err(Status::not_found(error.message)),
+            Err(error) if error.place == Place::Target => Err(missing_target()),
             Err(error) => Err(Status::failed_precondition(error.message)),
         };
         offload(read).await?
@@ -295,6 +303,9 @@ impl<'a> Edit<'a> {
         };
         let (edited, test) = match outcome {
             Ok(outcome) => outcome,
+            Err(Failure::Input(errors)) if errors.iter().any(|e| e.place == Place::Target) => {
+                return Err(missing_target());
+            }
             Err(Failure::Input(errors)) => return Ok(self.invalid(&base, errors)),
             Err(Failure::Request(error)) => return Err(error),
         };

@@ -12,7 +12,7 @@ pub fn versions(frame: Frame<'_>, all: &[ConfigVersion]) -> Markup {
         h1 { "Configuration" }
         p.lead {
             "Each change creates a version. The pages " a href="/" { "Services" } ", " a href="/alerts" { "Alerts" } " and " a href="/settings" { "Settings" }
-            " have forms for the common settings."
+            " have forms for the common settings. A rollback restores everything in a version except the timing."
             @if allows(frame, Access::Admin) { " For all others, " a href={ (super::editor::URL) "?" (ORIGIN) "=/configuration" } { "edit cluster.toml" } "." }
         }
         table.plain.stack.versions {

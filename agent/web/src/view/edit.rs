@@ -50,8 +50,10 @@ impl EditPage<'_> {
         buttons: Markup,
     ) -> Markup {
         let is_shown = |name| ["token", "step"].contains(&name) || visible.contains(&name);
+        // With the object in the URL, the browser's Back button can fetch the form again.
+        let target = self.state.get("target");
         let main = html! {
-            form.ask.edit method="post" action=(self.action) {
+            form.ask.edit method="post" action={ (self.action) @if !target.is_empty() { "?" (target) } } {
                 h1 { (title) }
                 (hidden("token", self.frame.token))
                 @for (name, value) in self.state.iter().filter(|(name, _)| !is_shown(*name)) { (hidden(name, value)) }
@@ -88,10 +90,6 @@ impl EditPage<'_> {
         let has_test = matches!(job, Job::ChangeSetting(Setting::Directory(_)));
         let body = html! {
             (fields.form_errors())
-            // On a phone, most of this form's fields are below the first screen.
-            @if let Some(error) = errors.iter().find(|e| has_test && !e.field.is_empty()) {
-                p.note.bad { "Nothing was saved. " a href={ "#field-" (error.field) } { "See the marked field." } }
-            }
             (introduction(job))
             @for note in &form.notes { p.note { (prose(&sentence(note))) } }
             @if let Job::ChangeServer { backend, .. } | Job::ChangeCheck { backend, .. } = job {
@@ -146,6 +144,8 @@ impl EditPage<'_> {
                 }
             } @else if reply.problems.is_empty() {
                 p.note #changes { "This changes nothing." }
+                // A note says why, if a rollback's versions differ only in the timing.
+                @if !review.has_form { @for note in &reply.notes { p.note { (prose(&sentence(note))) } } }
             }
         };
         let buttons = html! {

@@ -11,7 +11,7 @@ pub const TITLE: &str = "Edit cluster.toml";
 /// The name of the field with the draft.
 pub const TEXT: &str = "text";
 pub const TOO_LARGE: &str =
-    "The text is too large for the web UI. Shorten it, or use `ha-cli config edit`.";
+    "The text is too large for the web UI. Shorten it, or apply it as a file with `ha-cli apply`.";
 
 /// The limit of the encoded text, which leaves room in a request for the other fields.
 const ENCODED_MAX: usize = BODY_MAX - 1024;

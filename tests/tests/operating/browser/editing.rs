@@ -221,8 +221,16 @@ fn services(cluster: &Cluster, ui: &WebUi) {
 
     ui.visit("/edit/service");
     ui.follow(".templates a[href$=imagenow]");
-    apply(ui, &[], "Add service ImageNow on port 6000");
+    // No node runs the application.
+    ui.submit(&[("failover_only", "1")]);
+    ui.wait_for("main", "health check that fails on every node");
+    ui.inspect("edit-unfit");
+    ui.submit(&[("failover_only", "")]);
+    ui.wait_for("main", "the new backend imagenow fails on every server");
+    confirm(ui, "Add service ImageNow on port 6000");
     ui.visit("/edit/service?name=imagenow");
+    ui.submit(&[("display_name", "LPD")]);
+    ui.assert_field_error("display_name", "LPD");
     apply(
         ui,
         &[("display_name", HOSTILE)],
@@ -234,6 +242,8 @@ fn services(cluster: &Cluster, ui: &WebUi) {
     refuses(ui, "/edit/service?name=imagenow", &["sticky", "ports"]);
     ui.follow("a.danger");
     confirm(ui, "Remove backend ImageNow Server");
+    ui.visit("/edit/service?name=imagenow&remove=1");
+    ui.wait_for("main", "may have been removed in the meantime");
 }
 
 /// Sends the page's form as a click whose response is lost, and returns the final status.
@@ -327,6 +337,9 @@ fn assert_test(ui: &WebUi, channel: &str, result: &str) {
     ui.visit("/alerts");
     ui.follow(&format!("[data-channel={channel}] button"));
     ui.wait_for("#tested", result);
+    // A reload of this URL sends no second message.
+    let query = ui.run("return location.search").to_string();
+    assert!(query.contains(&format!("tested={channel}")), "{query}");
 }
 
 /// A rollback also restores the previous password.

@@ -4,6 +4,7 @@ use super::{Grouping, paragraph, words};
 use ha_admin_client::names::server_title;
 use ha_core::control::conditions::ConditionKind::{self, *};
 use ha_core::control::problem::{Card, ProblemKind, Symptom};
+use ha_core::control::vip_check::VipCheckState;
 use ha_core::control::vip_probe::VipVerdict;
 use ha_core::model::Severity;
 use ha_core::state::placement;
@@ -198,6 +199,16 @@ impl Grouping<'_> {
         }
     }
 
+    /// Whether this VIP owner has frontends, and no fault except the check of a virtual IP.
+    fn balances_despite_vip_check(&self) -> bool {
+        let own = self.snapshot.reports.get(&self.snapshot.me);
+        !self.facts.config.frontends.is_empty()
+            && own.is_some_and(|report| {
+                report.vip_check() == Some(VipCheckState::Failing)
+                    && report.vip_probe.outage().is_none()
+            })
+    }
+
     /// Most of these kinds have many causes, so the condition's own text stays visible.
     fn explain(&self, kind: ConditionKind, symptom: &Symptom) -> Card {
         let subject = &symptom.id.subject;
@@ -216,6 +227,11 @@ impl Grouping<'_> {
                 format!("{} cannot open connections.", self.facts.node_name(node)),
                 "New connections to the virtual IP fail. Open ones continue.",
                 "Correct this fault, or move the virtual IP to another node.",
+            ),
+            VipDown if owns && self.balances_despite_vip_check() => words(
+                "The health check of the virtual IP fails on every node.",
+                "The failover-only service is down. The load-balanced services continue.",
+                "Start its application on a node, or correct the check.",
             ),
             VipDown if owns => words(
                 format!(
