@@ -204,7 +204,7 @@ async fn answer(
     cluster: Arc<Mutex<Cluster>>,
     request: Request<Incoming>,
 ) -> Result<Response<Body>, Status> {
-    let (head, body) = request.into_parts();
+    let (head, mut body) = request.into_parts();
     let session = match gate.admit(&head) {
         Admission::Refused(message) => return Ok(text_response(StatusCode::FORBIDDEN, message)),
         Admission::SignIn(session) => return Ok(sign_in_response(&session)),
@@ -213,10 +213,13 @@ async fn answer(
     if let Some(reply) = gate.panel.as_ref().and_then(|panel| panel.answer(&head)) {
         return Ok(own_response(reply));
     }
-    let Ok(body) = Limited::new(body, BODY_MAX).collect().await else {
+    let Ok(form) = Limited::new(&mut body, BODY_MAX).collect().await else {
+        // A browser shows no answer until it has sent the whole form.
+        let discard = async { while let Some(Ok(_)) = body.frame().await {} };
+        tokio::time::timeout(HEADER_TIMEOUT, discard).await.ok();
         return Ok(text_response(
             StatusCode::PAYLOAD_TOO_LARGE,
-            "The form is too large.",
+            "The form is too large, so nothing was changed. Go back, and shorten its text or choose a smaller file.",
         ));
     };
     let headers = HEADERS.iter().filter_map(|name| {
@@ -234,7 +237,7 @@ async fn answer(
             .map_or("/", |t| t.as_str())
             .to_owned(),
         headers: headers.collect(),
-        body: body.to_bytes().into(),
+        body: form.to_bytes().into(),
         session,
     };
     // Share the address order, so that every request tries the last working agent first.

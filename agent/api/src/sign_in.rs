@@ -11,7 +11,8 @@ mod summary;
 use crate::context::Context;
 use crate::error::{RequestError, too_many_sign_ins, trust_error, wrong_password};
 use crate::trust::{
-    check_last_local_admin, is_retry, message_reply, parse_access, propose_revoking, user_exists,
+    check_last_local_admin, check_user_case, is_retry, message_reply, parse_access,
+    propose_revoking, user_exists,
 };
 use crate::validate::check_name;
 use crate::work_queue::WorkQueue;
@@ -144,6 +145,9 @@ impl SignIns {
         &self,
         r: pb::SetUserRequest,
     ) -> Result<pb::TrustReply, RequestError> {
+        if r.create {
+            check_user_case(&self.cx, &r.name)?;
+        }
         let old = self.cx.consensus.facts().trust.users.get(&r.name).cloned();
         if let Some(old) = old
             && r.create

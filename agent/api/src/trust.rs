@@ -87,6 +87,7 @@ pub(crate) async fn add_user(
 ) -> Result<pb::RenewReply, RequestError> {
     let access = parse_access(&r.role)?;
     check_name(&r.name)?;
+    check_user_case(cx, &r.name)?;
     if r.journal && !r.password.is_empty() {
         let why = "a password user cannot read the connection history: omit --password to create a credentials file";
         return Err(RequestError::invalid_argument(why));
@@ -123,6 +124,18 @@ pub(crate) async fn add_user(
     let demoted = (access < Access::Admin).then_some(r.name.as_str());
     propose_revoking(cx, &r.by, r.asked.as_ref(), command, demoted).await?;
     Ok(certificate_reply(cx, certificate))
+}
+
+/// Refuses a new name that differs from a user's only in case. Existing pairs stay usable.
+pub(crate) fn check_user_case(cx: &Context, name: &str) -> Result<(), RequestError> {
+    let facts = cx.consensus.facts();
+    let users = &facts.trust.users;
+    match users.keys().find(|user| user.eq_ignore_ascii_case(name)) {
+        Some(other) if !users.contains_key(name) => Err(RequestError::already_exists(format!(
+            "user {other} already exists: choose a name that differs in more than upper and lower case"
+        ))),
+        _ => Ok(()),
+    }
 }
 
 /// Whether the request has been committed, so that the user who exists may be its own result.

@@ -19,6 +19,17 @@ pub(crate) fn is_pfx(der: &[u8]) -> bool {
     is_binary(der) && Header::from_ber(der).is_ok_and(|(fields, _)| fields.starts_with(&[2, 1, 3]))
 }
 
+/// Cuts off what follows the first value. Windows can pad a file with zeros.
+pub(crate) fn without_padding(file: &[u8]) -> Option<&[u8]> {
+    let (padding, _) = Any::from_ber(file).ok()?;
+    file.strip_suffix(padding)
+}
+
+/// Whether the first value leaves its length open, which BER allows and DER does not.
+pub(crate) fn has_indefinite_length(file: &[u8]) -> bool {
+    Header::from_ber(file).is_ok_and(|(_, header)| !header.length().is_definite())
+}
+
 /// A private key begins with the version 0 or 1. An encrypted one has an algorithm and a string.
 pub(crate) fn is_key(der: &[u8]) -> bool {
     matches!(

@@ -35,6 +35,10 @@ pub enum FileError {
     )]
     PfxWithoutKey,
     #[error(
+        "the PFX file uses the BER encoding, which is not supported; import it into Windows with an exportable key and export it again, or convert it with `openssl pkcs12 -in FILE -nodes -out web.pem`"
+    )]
+    BerPfx,
+    #[error(
         "the PFX file is damaged, or its encryption is not supported; export it again with a password and AES256-SHA256 or TripleDES-SHA1"
     )]
     UnreadablePfx,

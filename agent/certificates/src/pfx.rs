@@ -31,12 +31,18 @@ impl Pfx {
 
     /// Can compute for seconds.
     pub fn decrypt(&self, password: &str) -> Result<Identity, FileError> {
+        let file = der::without_padding(&self.0).ok_or(FileError::UnreadablePfx)?;
+        // The library reads only DER. Converting the file first would not help, because the
+        // checksum and the encryption cover the encoding of its inner parts.
+        if der::has_indefinite_length(file) {
+            return Err(FileError::BerPfx);
+        }
         // With scrypt, a small file could demand a gigabyte of memory.
         let limits = Pkcs12Limits::default()
             .max_kdf_cost(ITERATIONS_MAX)
             .allow_scrypt(false);
         let policy = Pkcs12ImportPolicy::Strict;
-        let store = match KeyStore::from_pkcs12_with_limits(&self.0, password, policy, &limits) {
+        let store = match KeyStore::from_pkcs12_with_limits(file, password, policy, &limits) {
             Ok(store) => store,
             Err(Error::MacError(_)) => return Err(FileError::PfxPassword),
             Err(_) => return Err(FileError::UnreadablePfx),

@@ -163,7 +163,8 @@ fn a_pfx_file_gives_its_key_and_an_ordered_chain() {
         let binary = pki.pfx(&format!(
             "-keypbe {cipher} -certpbe {cipher} -macalg {digest} -LMK -CSP Provider"
         ));
-        for file in [&binary, &wrapped(&binary)] {
+        let padded = [&binary[..], &[0; 8]].concat();
+        for file in [&binary, &wrapped(&binary), &padded, &wrapped(&padded)] {
             let found = decrypt(file, PASSWORD).unwrap();
             assert_eq!(
                 Ok(found.chain),
@@ -174,8 +175,12 @@ fn a_pfx_file_gives_its_key_and_an_ordered_chain() {
             assert_eq!(chain(file), Err(FileError::UnexpectedPfx));
         }
     }
+    // Two zeros end the value, in place of the length in its header of four bytes.
+    let ber = [&[0x30, 0x80][..], &pki.pfx("")[4..], &[0, 0]].concat();
     for (file, why) in [
         (&pki.pfx("")[..900], FileError::UnreadablePfx),
+        (&ber[..], FileError::BerPfx),
+        (&ber[..900], FileError::UnreadablePfx),
         (&pki.pfx("-nokeys"), FileError::PfxWithoutKey),
     ] {
         assert_eq!(decrypt(file, PASSWORD).err(), Some(why));

@@ -20,6 +20,8 @@ mod linux;
 mod pattern;
 mod progress;
 #[cfg(any(windows, test))]
+mod service_results;
+#[cfg(any(windows, test))]
 mod service_steps;
 mod shortage;
 mod tcp;

@@ -53,6 +53,14 @@ pub enum BootstrapError {
     /// Holds the reason why the last attempt failed.
     #[error("{0}")]
     JoinTimedOut(String),
+    #[error(
+        "{why}. The cluster may have carried out the request. If `ha-cli token list` shows the token as used, the cluster has added {name}: run `ha-cli member remove {name}`, and repeat this command with a new token. Otherwise, repeat it with the same token"
+    )]
+    JoinInDoubt { why: String, name: String },
+    #[error(
+        "{why}. This machine's data is unchanged, but the cluster may have carried out the request. If `ha-cli token list` shows the token as used, the cluster has given {name} a new ID and no longer accepts the old data: repeat this command with a new token from `ha-cli token create`. Otherwise, repeat it with the same token"
+    )]
+    RejoinInDoubt { why: String, name: String },
     #[error("{0}")]
     ClusterId(<NodeId as FromStr>::Err),
     #[error("{address} sent a malformed reply")]

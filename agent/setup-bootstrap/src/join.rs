@@ -20,9 +20,10 @@ use ha_trust::keyring::Keyring;
 use ha_trust::store::TrustStore;
 use ha_trust::tls::{self, cause};
 use ha_trust::token::Token;
+use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
-use tonic::Code;
+use tonic::{Code, ConnectError, Status};
 
 pub(crate) const JOIN_RETRY: Duration = Duration::from_millis(250);
 
@@ -77,6 +78,16 @@ pub(crate) enum JoinMode {
     Member,
 }
 
+impl JoinMode {
+    /// The error of a join that has timed out, and that the cluster may have carried out.
+    fn in_doubt(self, why: String, name: String) -> BootstrapError {
+        match self {
+            JoinMode::New => BootstrapError::JoinInDoubt { why, name },
+            JoinMode::Member => BootstrapError::RejoinInDoubt { why, name },
+        }
+    }
+}
+
 /// The cluster's reply to a join. The token is used up, and this machine has stored nothing yet.
 pub(crate) struct Admission {
     address: String,
@@ -115,8 +126,11 @@ pub(crate) async fn request_admission(
         preview: false,
     };
     let deadline = boot_now() + JOIN_TIMEOUT;
+    let mut is_in_doubt = false;
     let reply = loop {
-        match send_join(address, token, &request).await {
+        let answer = send_join(address, token, &request).await;
+        is_in_doubt |= matches!(answer, Err(JoinError::InDoubt(_)));
+        match answer {
             Ok(pb::JoinReply {
                 segment: Some(hosts),
                 ..
@@ -134,10 +148,13 @@ pub(crate) async fn request_admission(
             Err(JoinError::Final(why)) => {
                 return Err(BootstrapError::JoinRefused(why));
             }
-            Err(JoinError::Retry(why)) if boot_now() >= deadline => {
-                return Err(BootstrapError::JoinTimedOut(why));
-            }
-            Err(JoinError::Retry(why)) => {
+            Err(JoinError::Retry(why) | JoinError::InDoubt(why)) => {
+                if boot_now() >= deadline {
+                    return Err(match is_in_doubt {
+                        true => mode.in_doubt(why, request.name),
+                        false => BootstrapError::JoinTimedOut(why),
+                    });
+                }
                 eprintln!("waiting: {}", printable(&why));
                 tokio::time::sleep(JOIN_RETRY).await;
             }
@@ -222,8 +239,10 @@ impl Admission {
 }
 
 pub(crate) enum JoinError {
-    /// A retry may succeed.
+    /// The request has changed nothing, and a retry may succeed.
     Retry(String),
+    /// The cluster may have admitted the node. A retry of the same request is safe.
+    InDoubt(String),
     Final(String),
 }
 
@@ -249,24 +268,82 @@ pub(crate) async fn send_join(
     )
     .await;
     let reply = reply.map_err(|_| {
-        JoinError::Retry(format!("{address} did not answer within {JOIN_TIMEOUT:?}"))
+        JoinError::InDoubt(format!("{address} did not answer within {JOIN_TIMEOUT:?}"))
     })?;
     reply
         .map(tonic::Response::into_inner)
-        .map_err(|s| match s.code() {
-            // The TLS handshake failed, so the token was not sent.
-            _ if tls::is_other_cluster(&s) => JoinError::Final(format!(
-                "{address} is not the cluster of this token: {}",
-                tls::OTHER_CLUSTER
-            )),
-            _ if std::error::Error::source(&s).is_some() => JoinError::Retry(format!(
-                "no agent answers at {address}: {}. Use the `listen` address of a running member",
-                cause(&s)
-            )),
-            // There is no leader at the moment, or another node is joining.
-            Code::Unavailable | Code::FailedPrecondition | Code::DeadlineExceeded => {
-                JoinError::Retry(format!("{address} is not ready: {}", s.message()))
-            }
-            _ => JoinError::Final(format!("{address} refused: {}", s.message())),
-        })
+        .map_err(|status| join_error(address, &status))
+}
+
+fn join_error(address: &str, status: &Status) -> JoinError {
+    // The TLS handshake failed, so the token was not sent.
+    if tls::is_other_cluster(status) {
+        return JoinError::Final(format!(
+            "{address} is not the cluster of this token: {}",
+            tls::OTHER_CLUSTER
+        ));
+    }
+    // Only a transport error has a source.
+    if status.source().is_some() {
+        let why = format!(
+            "no agent answers at {address}: {}. Use the `listen` address of a running member",
+            cause(status)
+        );
+        let mut causes = std::iter::successors(status.source(), |&error| error.source());
+        return match causes.any(<dyn Error>::is::<ConnectError>) {
+            true => JoinError::Retry(why),
+            false => JoinError::InDoubt(why),
+        };
+    }
+    let not_ready = format!("{address} is not ready: {}", status.message());
+    match status.code() {
+        // Another node is joining, or the member to replace is still running.
+        Code::FailedPrecondition => JoinError::Retry(not_ready),
+        // A join has several steps, and the leader can fail after any of them.
+        Code::Unavailable | Code::DeadlineExceeded => JoinError::InDoubt(not_ready),
+        _ => JoinError::Final(format!("{address} refused: {}", status.message())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io;
+
+    #[test]
+    fn only_a_request_that_the_cluster_may_have_begun_is_in_doubt() {
+        let refused = ConnectError(io::Error::other("refused").into());
+        let broken = io::Error::other("reset");
+        for (status, is_in_doubt) in [
+            (Status::from_error(refused.into()), false),
+            (Status::failed_precondition("still running"), false),
+            (Status::permission_denied("token used"), false),
+            (Status::from_error(broken.into()), true),
+            (Status::deadline_exceeded("slow disk"), true),
+            (Status::unavailable("no leader"), true),
+        ] {
+            let error = join_error("node-1:7400", &status);
+            assert_eq!(
+                matches!(error, JoinError::InDoubt(_)),
+                is_in_doubt,
+                "{status}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_join_in_doubt_says_what_may_have_changed_and_what_to_do() {
+        for (mode, part) in [
+            (JoinMode::New, "run `ha-cli member remove node-2`"),
+            (JoinMode::Member, "has given node-2 a new ID"),
+        ] {
+            let error = mode.in_doubt("no answer".into(), "node-2".into());
+            let text = error.to_string();
+            assert!(text.starts_with("no answer. "), "{text}");
+            assert!(
+                text.contains(part) && text.contains("a new token"),
+                "{text}"
+            );
+        }
+    }
 }

@@ -46,7 +46,9 @@ pub async fn ask(
                 }
                 Ok(preview)
             }
-            Err(JoinError::Retry(why)) => Err(PreviewError::Unavailable(why)),
+            Err(JoinError::Retry(why) | JoinError::InDoubt(why)) => {
+                Err(PreviewError::Unavailable(why))
+            }
             Err(JoinError::Final(why)) => {
                 return Err(PreviewError::Refused(why));
             }

@@ -21,6 +21,6 @@ fn preflight_explains_installing_npcap_and_reads_the_adapters() {
     // Wine has a wpcap.dll in System32, which must not be used.
     if !ha_os::windows::system_dir().join("Npcap").exists() {
         let problem = facts.driver.unwrap_err().to_string();
-        assert!(problem.contains("install Npcap 1.87 or later"), "{problem}");
+        assert!(problem.contains("install Npcap 1.88 or later"), "{problem}");
     }
 }

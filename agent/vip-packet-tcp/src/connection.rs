@@ -122,11 +122,6 @@ impl Handle {
         self.0.poll(Event::Aborted, cx)
     }
 
-    /// Ready when [`Handle::unacknowledged`] is 0 or the connection has ended.
-    pub fn poll_delivered(&self, cx: &mut Context<'_>) -> Poll<()> {
-        self.0.poll(Event::Delivered, cx)
-    }
-
     /// Why the connection was aborted: `ConnectionReset` by the peer, `TimedOut`, or
     /// `ConnectionAborted` by this side.
     pub fn error(&self) -> Option<io::ErrorKind> {

@@ -24,7 +24,6 @@ pub(crate) enum Event {
     Readable,
     Writable,
     Aborted,
-    Delivered,
 }
 
 impl Event {
@@ -34,7 +33,6 @@ impl Event {
             Self::Readable => flow.is_readable(),
             Self::Writable => flow.is_writable(if asleep { 4 } else { usize::MAX }),
             Self::Aborted => flow.error().is_some(),
-            Self::Delivered => flow.unacknowledged() == 0 || flow.has_ended(),
         }
     }
 }

@@ -4,8 +4,8 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// Earlier versions of Npcap can crash Windows when frames are injected.
-pub(crate) const NPCAP_VERSION_MIN: (u32, u32) = (1, 87);
+/// The version that the tests on Windows install.
+const NPCAP_VERSION_TESTED: &str = "1.88";
 
 /// Why Npcap cannot be used. Each message says what to install.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -23,9 +23,8 @@ pub enum DriverError {
 }
 
 fn advice() -> String {
-    let (major, minor) = NPCAP_VERSION_MIN;
     format!(
-        "install Npcap {major}.{minor} or later from https://npcap.com with the option \"Restrict Npcap driver's access to Administrators only\"; the agent needs no restart. For failover without balancing, vip = \"native\" needs no Npcap (see docs/start/npcap.md)"
+        "install Npcap {NPCAP_VERSION_TESTED} or later from https://npcap.com with the option \"Restrict Npcap driver's access to Administrators only\"; the agent needs no restart. For failover without balancing, vip = \"native\" needs no Npcap (see docs/start/npcap.md)"
     )
 }
 

@@ -1,10 +1,12 @@
 //! The parts of the Npcap device that make no system calls.
 
-use crate::error::{DriverError, NPCAP_VERSION_MIN};
+use crate::error::DriverError;
 use ha_vip::frames::Mac;
 use std::borrow::Cow;
 use std::net::Ipv4Addr;
 
+/// Earlier versions of Npcap can crash Windows when frames are injected.
+const NPCAP_VERSION_MIN: (u32, u32) = (1, 87);
 /// The size of a `pcap_pkthdr`: a timestamp of 8 bytes and two lengths.
 const HEADER: usize = 16;
 
@@ -115,7 +117,7 @@ mod tests {
                 .map(|e| e.to_string())
                 .unwrap_or_default();
             assert!(found.contains(problem), "{text}: {found}");
-            assert_eq!(found.contains("install Npcap 1.87"), !problem.is_empty());
+            assert_eq!(found.contains("install Npcap 1.88"), !problem.is_empty());
         }
     }
 

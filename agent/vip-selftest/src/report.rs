@@ -58,11 +58,20 @@ checks! {
     Cleanup = "cleanup" in Native,
 }
 
+impl Check {
+    /// Whether the test is incomplete without this check.
+    const fn is_required(self) -> bool {
+        // Some drivers do not show their offloads, and `Frames` measures the effect. `WakeUp` needs
+        // a machine that reaches its own address, which packet mode does not demand.
+        !matches!(self, Check::Offloads | Check::WakeUp)
+    }
+}
+
 /// The result of the whole test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Outcome {
-    /// Every measurement ran, and no check failed.
+    /// Every required measurement ran, and no check failed.
     Passed,
     /// No check failed, but some did not run.
     Incomplete,
@@ -119,9 +128,8 @@ impl Report {
     }
 
     pub(crate) fn outcome(&self) -> Outcome {
-        // Some drivers do not show their offloads. `Frames` measures the effect.
         let is_missing = |(check, finding): (&Check, &Finding)| {
-            finding.verdict == Verdict::Skipped && *check != Check::Offloads
+            finding.verdict == Verdict::Skipped && check.is_required()
         };
         if !self.names(Verdict::Failed).is_empty() {
             Outcome::Failed
@@ -174,6 +182,29 @@ impl fmt::Display for Report {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::transfer::Fault;
+    use crate::verdicts;
+    use ha_core::model::check::{CheckResult, CheckStatus};
+
+    #[test]
+    fn a_machine_that_cannot_reach_its_own_address_passes() {
+        let mut report = Report::default();
+        for &(check, ..) in CHECKS {
+            report.set(check, CheckOutcome::ok(""));
+        }
+        let lost_ping = CheckResult::of(CheckStatus::SockErr);
+        report.set(Check::Local, verdicts::local(&Err(Fault::NoConnection)));
+        report.set(Check::Ping, verdicts::ping(&lost_ping));
+        report.set(Check::WakeUp, verdicts::wake_up(None));
+        assert_eq!(report.outcome(), Outcome::Passed);
+        let text = report.to_string();
+        assert!(
+            text.ends_with("Warnings: local, ping. Not run: wake-up.\n"),
+            "{text}"
+        );
+        report.skip(&[Check::Peer], "");
+        assert_eq!(report.outcome(), Outcome::Incomplete);
+    }
 
     #[test]
     fn a_test_passes_only_if_every_requested_check_ran() {

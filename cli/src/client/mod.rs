@@ -8,12 +8,13 @@ use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use ha_admin_client::REQUEST_MAX;
 use ha_core::base::sync::lock;
 use ha_core::base::time;
 use ha_core::state::request::{AttemptFailure, RequestId, RequestRetry, RetryDecision};
 use ha_proto::control::Asked;
 use ha_proto::control::control_client::ControlClient;
-use ha_proto::{AGAIN, CONFIRM, CUT_OFF, FORCE, HINT};
+use ha_proto::{AGAIN, CONFIRM, CUT_OFF, FORCE, HINT, Message};
 use ha_trust::tls::{self, ClientConfig};
 use hyper_util::rt::TokioIo;
 use tonic::transport::{Channel, Endpoint};
@@ -42,7 +43,7 @@ enum Retry {
 }
 
 /// A change that carries a request ID and the caller's identity.
-trait Change: Clone {
+trait Change: Message + Clone {
     fn asked(&mut self) -> &mut Option<Asked>;
     fn by(&mut self) -> &mut String;
 }
@@ -149,7 +150,7 @@ impl Cluster {
 
     /// Makes a call at the first address that answers. Retries for up to the timeout while there is
     /// no leader.
-    async fn call_any<Q: Clone, A>(
+    async fn call_any<Q: Message + Clone, A>(
         &mut self,
         retry: Retry,
         message: Q,
@@ -236,12 +237,13 @@ impl Cluster {
         }
     }
 
-    async fn try_each_address<Q, A>(
+    async fn try_each_address<Q: Message, A>(
         &mut self,
         retry: Retry,
         message: &impl Fn() -> Q,
         call: &impl AsyncFn(Client, Request<Q>) -> Result<Response<A>, Status>,
     ) -> Result<A, CallError> {
+        check_size(&message()).map_err(CallError::Fatal)?;
         let mut tried = Vec::new();
         let mut refused = None;
         let mut transient = None;
@@ -426,6 +428,16 @@ async fn await_reply<A>(
             "timed out after {limit:?}"
         ))),
     }
+}
+
+/// Answers in the agent's place, because gRPC refuses an oversized request before the agent sees it.
+fn check_size(request: &impl Message) -> Result<(), Failure> {
+    let size = request.encoded_len();
+    if size <= REQUEST_MAX {
+        return Ok(());
+    }
+    let why = format!("the input is too large: {size} bytes, at most {REQUEST_MAX} allowed");
+    Err(Failure::usage(why).remedy("nothing was changed; check that you named the right files"))
 }
 
 /// Maps a gRPC status to an exit code and a remedy.

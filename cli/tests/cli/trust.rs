@@ -149,3 +149,16 @@ fn a_sign_in_password_is_generated_or_read_from_a_file() {
         .assert_success(&["saved"]);
     mock.assert_last_request(&["journal: Some(false)"]);
 }
+
+#[test]
+fn an_oversized_request_is_refused_before_it_is_sent() {
+    let certificate = ha_test_support::CA_CERTIFICATE;
+    let key = certificate.replace("CERTIFICATE", "PRIVATE KEY");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("web.pem");
+    std::fs::write(&path, certificate.repeat(13_000) + &key).unwrap();
+    let path = path.to_str().unwrap();
+    let mock = Mock::new();
+    let ran = mock.run(&["ui", "enable", "--certificate", path, "--key", path]);
+    ran.assert_failure(2, &["the input is too large", "nothing was changed"]);
+}

@@ -218,7 +218,7 @@ fn npcap_lets_a_running_node_own_the_vip(site: &Site) {
         [one] => Ok(one.clone()),
         other => Err(format!("{other:?}")),
     });
-    let says_what_to_do = warning.contains("node-2") && warning.contains("install Npcap 1.87");
+    let says_what_to_do = warning.contains("node-2") && warning.contains("install Npcap 1.88");
     assert!(says_what_to_do && !warning.contains("node-3"), "{warning}");
     for node in [2, 3] {
         let moved = site.cluster.move_leader(Some(node));

@@ -108,7 +108,7 @@ fn preflight_checks_the_prerequisites_of_a_windows_server() {
         "w32tm",
         "no domain",
         "smb names",
-        "install npcap 1.87",
+        "install npcap 1.88",
     ] {
         assert!(
             text.contains(check),

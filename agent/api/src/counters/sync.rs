@@ -182,7 +182,7 @@ fn read(file: &Path) -> io::Result<Option<Vec<u8>>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::grpc::control::REQUEST_MAX;
+    use ha_admin_client::REQUEST_MAX;
     use ha_core::routing::counters::{
         ACCOUNTS_MAX, OBJECTS_MAX, OTHERS_MAX, PEAKS, SUMS, TIMING_PHASES, WINDOW,
     };

@@ -15,6 +15,7 @@ use crate::sign_in::encoding;
 use crate::status::explain;
 use crate::{actions, events, trust};
 use futures_util::future::{BoxFuture, join_all};
+use ha_admin_client::REQUEST_MAX;
 use ha_core::base::id::NodeId;
 use ha_core::base::network::Network;
 use ha_core::base::text::validate_strings;
@@ -35,8 +36,6 @@ use tokio_stream::{Stream, StreamExt as _};
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Request, Response, Status};
 
-/// Largest request, in bytes: a configuration file.
-pub const REQUEST_MAX: usize = 4 << 20;
 /// Largest reply from the leader, in bytes: a backup.
 const LEADER_REPLY_MAX: usize = 64 << 20;
 /// Timeout of a forwarded request.
@@ -396,15 +395,13 @@ impl ControlService {
         if let Some(leader) = self.leader(origin).await? {
             return leader.call("Diff", origin.forward(r)).await;
         }
-        let text = r.text.clone();
-        let mut reply = self.api.config.apply(r).await?;
         // A check sends any bytes to any address, or runs an action. Only a user who could apply it
         // may therefore try it.
-        if origin.who.caller.access() == Some(Access::Admin) && !reply.changes.is_empty() {
-            reply
-                .warnings
-                .extend(self.api.node_checks.try_checks(text).await);
-        }
+        let reply = if origin.who.caller.access() == Some(Access::Admin) {
+            self.api.config.review(r).await?
+        } else {
+            self.api.config.apply(r).await?
+        };
         Ok(Response::new(reply))
     }
 
@@ -516,9 +513,13 @@ impl ControlService {
             (Caller::Forwarded(..), Some((_, key)), ..) => *key,
             (.., ClientCredential::Session(session), Some(from)) => {
                 r.name.clone_from(&session.name);
-                let verified = sign_ins
-                    .verify(from, &r.name, &std::mem::take(&mut r.current))
-                    .await;
+                let current = std::mem::take(&mut r.current);
+                let verified = sign_ins.verify(from, &r.name, &current).await;
+                if verified.is_ok() && r.password == current {
+                    return Err(Status::invalid_argument(
+                        "this is your current password: choose another one",
+                    ));
+                }
                 verified.map_err(|error| match error.kind {
                     ErrorKind::Unauthenticated => {
                         RequestError::permission_denied("the current password is wrong")

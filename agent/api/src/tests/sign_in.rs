@@ -378,6 +378,45 @@ async fn a_user_is_added_again_only_unchanged_or_with_replace() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_new_name_must_differ_in_more_than_case() {
+    let cluster = start().await;
+    let mut admin = cluster.admin(2);
+    let web_user = pb::SetUserRequest {
+        name: "Alice".into(),
+        role: "viewer".into(),
+        password: PASSWORD.into(),
+        create: true,
+        ..Default::default()
+    };
+    let reader = pb::AddUserRequest {
+        name: "ALICE".into(),
+        role: "viewer".into(),
+        password: ha_trust::password_key(PASSWORD).0.to_vec(),
+        ..Default::default()
+    };
+    let refusals = [
+        admin.set_user(web_user).await.unwrap_err(),
+        admin.add_user(reader).await.unwrap_err(),
+    ];
+    for refusal in refusals {
+        assert_eq!(refusal.code(), tonic::Code::AlreadyExists);
+        assert!(
+            refusal.message().starts_with("user alice already exists"),
+            "{refusal}"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_current_password_is_no_new_password() {
+    let cluster = start().await;
+    let browser = alice(&cluster, 1).await;
+    let form = format!("current={PASSWORD}&password={PASSWORD}&repeat={PASSWORD}");
+    assert_eq!(browser.submit(&cluster, 1, "/account", &form).await, 400);
+    assert!(browser.reads(&cluster, 1).await);
+}
+
+#[tokio::test(start_paused = true)]
 async fn read_only_passwords_stay_read_only() {
     let cluster = start().await;
     // alice:first-password

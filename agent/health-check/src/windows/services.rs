@@ -8,6 +8,7 @@
 
 use super::scm::{self, Service};
 use super::threads;
+use crate::service_results::LastResults;
 use ha_core::base::sync::lock;
 use ha_core::model::check::{CheckResult, CheckStatus};
 use std::collections::BTreeSet;
@@ -33,6 +34,7 @@ struct Watched {
     names: Mutex<BTreeSet<String>>,
     /// Those whose process has ended while they were running, until they run again.
     crashed: Mutex<BTreeSet<String>>,
+    results: LastResults,
     news: Notify,
 }
 
@@ -46,7 +48,10 @@ impl Services {
     /// A state from the Service Control Manager is `certain`. A failure to query it is not.
     pub(crate) async fn probe(&self, name: &str, within: Duration) -> CheckResult {
         let owned = name.to_owned();
-        let query = threads::run("ha-service", &QUERIES, move || query(&owned));
+        let watched = self.0.clone();
+        let query = threads::run("ha-service", &QUERIES, move || {
+            query(&owned, &watched.results)
+        });
         let result = match tokio::time::timeout(within, query).await {
             Ok(Ok(result)) => result,
             Ok(Err(e)) => CheckResult::of(CheckStatus::SockErr).with_text(&e.to_string()),
@@ -100,6 +105,7 @@ fn watch(name: &str, watched: &Weak<Watched>) {
         }
         watched.names().remove(name);
         if change.is_some() {
+            watched.results.forget(name);
             watched.news.notify_one();
         }
     }
@@ -109,17 +115,26 @@ const fn is_aborted(status: &SERVICE_STATUS_PROCESS) -> bool {
     status.dwCurrentState == SERVICE_STOPPED && status.dwWin32ExitCode == ERROR_PROCESS_ABORTED
 }
 
-fn query(name: &str) -> CheckResult {
-    let failed = |text: &str| CheckResult::of(CheckStatus::ProcErr).with_text(text);
-    match Service::open(name, 0).and_then(|service| service.status()) {
-        Ok(status) if status.dwCurrentState == SERVICE_RUNNING => {
-            CheckResult::of(CheckStatus::ProcOk)
-        }
-        Ok(status) => CheckResult {
-            certain: true,
-            ..failed(&format!("{name} is {}", scm::describe(&status)))
-        },
+fn query(name: &str, results: &LastResults) -> CheckResult {
+    let status = Service::open(name, 0).and_then(|service| service.status());
+    let answer = status.map(|status| result_of(name, &status));
+    match results.update(name, answer) {
+        Ok(result) => result,
         // Not `certain`: this may be a typo in the configuration.
         Err(error) => failed(&scm::explain(name, &error)),
     }
+}
+
+fn result_of(name: &str, status: &SERVICE_STATUS_PROCESS) -> CheckResult {
+    if status.dwCurrentState == SERVICE_RUNNING {
+        return CheckResult::of(CheckStatus::ProcOk);
+    }
+    CheckResult {
+        certain: true,
+        ..failed(&format!("{name} is {}", scm::describe(status)))
+    }
+}
+
+fn failed(text: &str) -> CheckResult {
+    CheckResult::of(CheckStatus::ProcErr).with_text(text)
 }

@@ -1,6 +1,7 @@
 //! Finds the problems that a change of the configuration brings to this machine.
 
-use super::{Finding, MACHINE_TOPICS, PreflightContext, Verdict};
+use super::{CheckOutcome, Finding, MACHINE_TOPICS, PreflightContext, Verdict, finding};
+use ha_config::VipMode;
 use ha_core::model::{ClusterConfig, LocalPorts, Source};
 
 /// The checks that depend on one setting.
@@ -11,7 +12,7 @@ pub(super) struct Topic {
     pub check: fn(&PreflightContext) -> Vec<Finding>,
 }
 
-const USE_NATIVE_MODE: &str = "remove the setting, or first change agent.toml on this node and restart its agent: vip = \"native\" serves local ports on Windows, vip = \"kernel\" does so on Linux, and vip = \"none\" leaves them to other nodes";
+const USE_NATIVE_MODE: &str = "remove the setting (Failover only in the web UI), or first change agent.toml on each such node and restart its agent: vip = \"native\" serves local ports on Windows, vip = \"kernel\" does so on Linux, and vip = \"none\" leaves them to other nodes";
 const USE_LINUX_OWNERS: &str = "remove the setting, or set vip = \"none\" on this node and let Linux nodes in kernel mode own the virtual IP";
 
 const TOPICS: &[Topic] = &[
@@ -33,9 +34,7 @@ const TOPICS: &[Topic] = &[
     Topic {
         key: "virtual_ip.local_ports",
         is_changed: |old, _| !has_local_ports(old),
-        check: |context| {
-            super::packet::refuse_if(context, has_local_ports, "local_ports", USE_NATIVE_MODE)
-        },
+        check: check_local_ports,
     },
     Topic {
         key: "backend.source",
@@ -60,6 +59,15 @@ const TOPICS: &[Topic] = &[
         check: |context| super::check_direct(context, super::Members::new()),
     },
 ];
+
+fn check_local_ports(context: &PreflightContext) -> Vec<Finding> {
+    if context.config.vip_mode() == VipMode::Bind && context.cluster.is_some_and(has_local_ports) {
+        let found = "bind mode does not support `local_ports`";
+        let refusal = CheckOutcome::failed(found, USE_NATIVE_MODE);
+        return vec![finding("virtual IP", refusal)];
+    }
+    super::packet::refuse_if(context, has_local_ports, "local_ports", USE_NATIVE_MODE)
+}
 
 fn has_local_ports(config: &ClusterConfig) -> bool {
     let mut vips = config.virtual_ips.iter();

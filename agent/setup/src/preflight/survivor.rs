@@ -98,7 +98,7 @@ fn probe(
             let found = format!(
                 "a node with vip = \"bind\" cannot probe the network, which {SETTING} needs"
             );
-            let remedy = "choose another `vip` mode in agent.toml, or set on_quorum_loss = \"stop\"; a running cluster must apply that first, with all nodes running";
+            let remedy = "choose another `vip` mode in agent.toml, or do not serve without quorum; a cluster that already does must first change to on_quorum_loss = \"stop\", with all nodes running";
             return Some(finding(NAME, CheckOutcome::failed(found, remedy)));
         }
         VipMode::Packet if ha_vip_packet::preflight(&settings, &[]).driver.is_err() => return None,
@@ -157,7 +157,7 @@ fn probe(
         ),
         Err(error @ QueryError::NotOnOneInterface) => CheckOutcome::failed(
             format!("{error}, which {SETTING} needs"),
-            "correct the virtual IPs or `interface` in agent.toml, or set on_quorum_loss = \"stop\"; a running cluster must apply that first, with all nodes running",
+            "correct the virtual IPs or `interface` in agent.toml, or do not serve without quorum; a cluster that already does must first change to on_quorum_loss = \"stop\", with all nodes running",
         ),
         Err(error @ QueryError::Io(_)) => {
             let remedy = "check that the interface is up, and run the command as root or as an administrator";

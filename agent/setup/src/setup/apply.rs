@@ -387,6 +387,10 @@ impl Work<'_> {
                 COMMANDS.logs, COMMANDS.stop
             );
         }
+        // After a timeout, the cluster may have admitted the node without its knowledge.
+        if matches!(self.request.membership, Membership::Join { .. }) {
+            advice = " on this machine";
+        }
         // Only a node that was admitted has a certificate.
         if let Membership::Join { address, .. } = &self.request.membership
             && progress.entered
