@@ -118,11 +118,16 @@ pub fn of_service(status: &StatusReply, frontend: &FrontendStatus) -> Label {
         (_, "vip-unreachable") => Label(Tone::Bad, "Unreachable"),
         ("FULL", _) => Label(Tone::Warning, "At its connection limit"),
         // The owner still balances while only the check of a virtual IP fails on every node.
-        (_, "available") if !status.holder.is_empty() && has_condition(status, "vip-down") => {
-            Label(Tone::Good, "Available")
-        }
+        (_, "available") if has_unfit_owner(status) => Label(Tone::Good, "Available"),
         _ => of_virtual_ips(status),
     }
+}
+
+/// Whether clients reach a VIP owner that has a known fault.
+pub(crate) fn has_unfit_owner(status: &StatusReply) -> bool {
+    !status.holder.is_empty()
+        && has_condition(status, "vip-down")
+        && !has_condition(status, "vip-unreachable")
 }
 
 pub fn of_node(status: &StatusReply, node: &NodeStatus) -> Label {

@@ -1,6 +1,6 @@
 //! The one sentence that says whether devices are served, for `ha-cli status` and the web UI.
 
-use crate::states::{Tone, has_condition, of_service};
+use crate::states::{Tone, has_condition, has_unfit_owner, of_service};
 use ha_proto::control::StatusReply;
 use ha_proto::{Service, Verdict};
 
@@ -92,6 +92,9 @@ fn outage(status: &StatusReply) -> String {
             && down.iter().all(|f| f.availability == "vip-unreachable") =>
         {
             "clients cannot reach the virtual IP".to_owned()
+        }
+        [] if !all.is_empty() && has_unfit_owner(status) => {
+            "no node is fit to own the virtual IP, but the load-balanced services work".to_owned()
         }
         [] => "some or all clients are not served".to_owned(),
         [one] => format!(

@@ -381,10 +381,17 @@
     form.inert = true;
     const request = { method: 'POST', body: new URLSearchParams(new FormData(form)), redirect: 'manual' };
     const answer = await fetch(form.action, { ...request, headers: { accept: 'text/html' }, signal: AbortSignal.timeout(MOVE_MS) }).catch(() => null);
-    const page = new DOMParser().parseFromString(await answer?.text().catch(() => '') ?? '', 'text/html');
-    const refusal = page.getElementById('main');
+    const text = await answer?.text().catch(() => '') ?? '';
+    const refusal = new DOMParser().parseFromString(text, 'text/html').getElementById('main');
     if (refusal) return byId('main').replaceWith(parse(refusal.outerHTML));
-    while (!await get('/summary', ANSWER_MS).catch(() => null)) await new Promise(resume => setTimeout(resume, POLL_MS));
+    if (answer?.status >= 400) {
+      const error = Object.assign(document.createElement('p'), { className: 'bad', role: 'alert', textContent: text });
+      form.before(error);
+      form.inert = false;
+      return;
+    }
+    const deadline = Date.now() + MOVE_MS;
+    while (Date.now() < deadline && !await get('/summary', ANSWER_MS).catch(() => null)) await new Promise(resume => setTimeout(resume, POLL_MS));
     location.assign('/');
   });
 

@@ -12,7 +12,7 @@ use futures_util::stream::{self, StreamExt as _};
 use ha_config::{PROBLEMS_MAX, Problem, parse_cluster};
 use ha_core::base::id::{NodeId, ServerId};
 use ha_core::model::check::{CheckStatus, HealthReason, Probe, ProbeOrigin};
-use ha_core::model::{AdminState, ClusterConfig, Member};
+use ha_core::model::{AdminState, ClusterConfig, Member, OnAllDown};
 use ha_core::state::Facts;
 use ha_core::state::placement::{self, Placement};
 use ha_proto::control as pb;
@@ -33,6 +33,7 @@ struct Trial {
     probes: Vec<TrialProbe>,
     /// The checks of all virtual IPs on every member, if one of them is new.
     vip_probes: Vec<TrialProbe>,
+    begins_release: bool,
 }
 
 struct TrialProbe {
@@ -46,31 +47,43 @@ struct TrialProbe {
 /// Why each failed probe failed, by subject.
 type Reasons = BTreeMap<String, String>;
 
-/// Whether the change adds or edits the check of a virtual IP.
+/// Whether the change adds or edits the check of a virtual IP, or makes its failure stop the service.
 pub(crate) fn edits_vip_check(old: &ClusterConfig, new: &ClusterConfig) -> bool {
     let known = BTreeMap::from_iter(old.virtual_ips.iter().map(|v| (&v.name, &v.floating.check)));
-    new.virtual_ips.iter().any(|vip| {
+    let is_edited = new.virtual_ips.iter().any(|vip| {
         let check = &vip.floating.check;
         check.is_some() && known.get(&vip.name) != Some(&check)
-    })
+    });
+    is_edited || begins_release(old, new)
 }
 
-/// The nodes in service that can own the virtual IPs if they pass their checks. It is empty while no
-/// such node is eligible, so that a trial never blocks a repair.
-pub(crate) fn possible_owners(facts: &Facts, snapshot: &ControllerStatus) -> BTreeSet<NodeId> {
-    let mut owners = BTreeSet::new();
-    let mut has_eligible = false;
+fn begins_release(old: &ClusterConfig, new: &ClusterConfig) -> bool {
+    !releasing_vips(new).is_subset(&releasing_vips(old))
+}
+
+fn releasing_vips(config: &ClusterConfig) -> BTreeSet<&str> {
+    let all = config.virtual_ips.iter();
+    let releasing = all.filter(|vip| vip.floating.on_all_down == OnAllDown::Release);
+    releasing.map(|vip| vip.name.as_str()).collect()
+}
+
+/// The nodes in service that can own the virtual IPs if they pass their checks.
+#[derive(Default)]
+pub(crate) struct PossibleOwners {
+    nodes: BTreeSet<NodeId>,
+    has_eligible: bool,
+}
+
+pub(crate) fn possible_owners(facts: &Facts, snapshot: &ControllerStatus) -> PossibleOwners {
+    let mut owners = PossibleOwners::default();
     for &node in facts.members.keys() {
         if facts.admin_of(node) < AdminState::Maintenance
             && let Some(report) = snapshot.reachable_report(node)
             && (report.eligible || report.vip_check().is_some())
         {
-            owners.insert(node);
-            has_eligible |= report.eligible;
+            owners.nodes.insert(node);
+            owners.has_eligible |= report.eligible;
         }
-    }
-    if !has_eligible {
-        owners.clear();
     }
     owners
 }
@@ -81,7 +94,7 @@ impl NodeChecks {
     pub(crate) async fn try_checks(
         &self,
         change: &Change<'_>,
-        owners: &BTreeSet<NodeId>,
+        owners: &PossibleOwners,
     ) -> Result<Vec<String>, Vec<Problem>> {
         let planned = self.plan_trial(change.text.to_owned(), change.is_dry_run);
         let (mut trial, _permit) = match planned.await {
@@ -91,6 +104,9 @@ impl NodeChecks {
                 return Ok(vec![warning]);
             }
         };
+        // While no node is eligible, the change may be a repair. A new "release" is never one.
+        let can_harm = owners.has_eligible || trial.begins_release;
+        let owners = BTreeSet::from_iter(owners.nodes.iter().copied().filter(|_| can_harm));
         trial
             .vip_probes
             .retain(|p| p.node.is_some_and(|node| owners.contains(&node)));
@@ -243,7 +259,10 @@ impl Trial {
         let is_edited = |place: &Placement<'_>| {
             placement::of(active, place.id).is_none_or(|old| tested(&old) != tested(place))
         };
-        let mut trial = Trial::default();
+        let mut trial = Trial {
+            begins_release: begins_release(&active.config, &new.config),
+            ..Trial::default()
+        };
         for backend in &new.config.backends {
             let mut up = Vec::from_iter(placement::in_backend(new, backend));
             up.retain(|place| new.is_up(place.id) && !new.in_maintenance(place.id));

@@ -113,6 +113,10 @@ async fn a_vip_check_that_fails_everywhere_spares_the_frontends_and_blocks_no_re
     let badge = states::of_service(&status, &status.frontends[0]);
     assert_eq!(badge.0, Tone::Good, "{status:?}");
 
+    let release = apply(site.replace("local_ports", "on_all_down = 'release', local_ports"));
+    let reply = cluster.admin(2).apply(release).await.unwrap().into_inner();
+    assert_eq!(reply.problems[0].key, "virtual_ip.check");
+
     let edit = apply(site.replace("'1s'", "'2s'"));
     let reply = cluster.admin(2).apply(edit).await.unwrap().into_inner();
     assert_eq!((reply.version, reply.problems), (2, vec![]));

@@ -230,7 +230,7 @@ impl Grouping<'_> {
             ),
             VipDown if owns && self.balances_despite_vip_check() => words(
                 "The health check of the virtual IP fails on every node.",
-                "The failover-only service is down. The load-balanced services continue.",
+                "Any failover-only service is down. The load-balanced services continue.",
                 "Start its application on a node, or correct the check.",
             ),
             VipDown if owns => words(
