@@ -95,8 +95,12 @@ fn every_example_is_taken_by_an_agent_and_its_ports_are_open() {
     cluster.init_with(1, &path);
     for example in &of_clusters {
         std::fs::write(&file, &example.text).expect("the example");
-        // This node has `vip = "bind"`, so it would refuse a direct frontend and survivors.
-        let unsupported = ["forward = \"direct\"", "on_quorum_loss = \"serve\""];
+        // This node has `vip = "bind"`, so it would refuse a direct frontend, survivors and local ports.
+        let unsupported = [
+            "forward = \"direct\"",
+            "on_quorum_loss = \"serve\"",
+            "local_ports",
+        ];
         if unsupported.iter().any(|key| example.text.contains(key)) {
             let check = [&agent_program(), "check", "--cluster", &path];
             let checked = cluster.machine(1).run(&check, BOUND).ok();
