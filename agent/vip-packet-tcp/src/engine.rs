@@ -5,6 +5,7 @@
 
 use crate::budget::{Grant, Sizes};
 use crate::handshake::Agreement;
+use crate::sack::Block;
 use crate::segment::{HEADERS, IP_HEADER, Origin, number};
 use smoltcp::iface::{Config, Interface, SocketHandle, SocketSet};
 use smoltcp::phy::{self, ChecksumCapabilities, DeviceCapabilities, Medium};
@@ -288,6 +289,17 @@ impl Engine {
     /// The packet of the latest [`Output`], without checksums.
     pub(crate) fn packet(&mut self) -> &mut [u8] {
         &mut self.port.output
+    }
+
+    /// The block that the latest [`Output`] reports by SACK.
+    pub(crate) fn reported_block(&self) -> Option<Block> {
+        let (_, answer) = crate::segment::parse(&self.port.output)?;
+        let (from, to) = answer.sack_ranges[0]?;
+        let incoming = self.agreement.incoming;
+        Some((
+            incoming.position(from, self.read),
+            incoming.position(to, self.read),
+        ))
     }
 
     fn peer_segment(&self, position: i64) -> TcpRepr<'static> {

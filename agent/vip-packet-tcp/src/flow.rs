@@ -11,6 +11,7 @@ use crate::engine::{Engine, Start};
 use crate::environment::Environment;
 use crate::handshake::Agreement;
 use crate::recovery::{Flight, Recovery};
+use crate::sack::Sack;
 use crate::segment::{HEADERS, MIN_MTU};
 use crate::{Hop, SendQueue};
 use std::io::{self, ErrorKind, IoSlice};
@@ -57,6 +58,7 @@ pub(crate) struct Flow {
     received: i64,
     /// The end of the furthest bytes received, which lies beyond `received` if there is a gap.
     furthest: i64,
+    sack: Sack,
     /// The end of the window that was last advertised.
     edge: i64,
     /// Where the peer's FIN is. It counts only when all bytes before it have arrived.
@@ -106,6 +108,7 @@ impl Flow {
             read: 0,
             received: 0,
             furthest: 0,
+            sack: Sack::default(),
             edge: SMALLEST as i64 - output::WINDOW_RESERVE,
             peer_fin: None,
             receive_size: SMALLEST,

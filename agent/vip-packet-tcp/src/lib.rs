@@ -14,6 +14,7 @@ mod environment;
 mod flow;
 mod handshake;
 mod recovery;
+mod sack;
 mod segment;
 mod shared;
 mod stack;

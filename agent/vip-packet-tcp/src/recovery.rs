@@ -8,6 +8,11 @@ use std::time::Duration;
 
 /// Scheduling delays below this must not look like a loss.
 const MIN_PROBE_DELAY: Duration = Duration::from_millis(10);
+/// The shortest delay of the first probe on a lossy path, where silence probably means a loss.
+const LOSSY_PROBE_DELAY: Duration = Duration::from_millis(2);
+/// A path counts as lossy for this many segments after a SACK. A needless probe halves the
+/// congestion window, so one loss must not shorten the delay for good.
+const LOSSY_SEGMENTS: i64 = 512;
 /// The longest time for which Windows delays the ACK of a single segment.
 const DELAYED_ACK: Duration = Duration::from_millis(200);
 /// After this many probes without progress, smoltcp's timeout takes over.
@@ -54,6 +59,8 @@ pub(crate) struct Recovery {
     repairs: u32,
     duplicates: u32,
     probes: u32,
+    /// The path counts as lossy until this position is acknowledged.
+    lossy_until: i64,
     /// When the probe timer was started.
     since: Duration,
     round_trip: Option<Duration>,
@@ -107,6 +114,9 @@ impl Recovery {
             Phase::Rewound => Action::Nothing,
             Phase::Repairing => Action::Duplicate,
             Phase::Normal => {
+                if beyond > 0 {
+                    self.lossy_until = flight.sent + LOSSY_SEGMENTS * flight.mss;
+                }
                 self.duplicates += 1;
                 if self.duplicates == 1 {
                     self.since = now;
@@ -124,7 +134,12 @@ impl Recovery {
         if flight.acked == flight.sent || self.probes >= MAX_PROBES {
             return None;
         }
-        let usual = (2 * self.round_trip()).max(MIN_PROBE_DELAY) * (1 << self.probes);
+        // Later probes keep their longer delays, so that they outlast a short outage.
+        let shortest = match self.probes == 0 && flight.acked < self.lossy_until {
+            false => MIN_PROBE_DELAY,
+            true => LOSSY_PROBE_DELAY,
+        };
+        let usual = (2 * self.round_trip()).max(shortest) * (1 << self.probes);
         let delay = match self.phase {
             // Too few segments may follow the gap for three duplicates. This allows for reordering.
             Phase::Normal if self.duplicates > 0 => {

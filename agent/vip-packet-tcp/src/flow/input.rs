@@ -6,6 +6,7 @@
 use super::{Fin, Flow};
 use crate::Hop;
 use crate::budget::LARGEST;
+use crate::engine::Output;
 use crate::recovery::Action;
 use crate::segment::{MIN_MTU, number};
 use smoltcp::wire::{TcpControl, TcpRepr};
@@ -160,7 +161,7 @@ impl Flow {
                     from += part.len() as i64;
                     self.unacked_segments += 1;
                     if let Some(answer) = answer {
-                        self.send_output(answer);
+                        self.answer_out_of_order(answer);
                     }
                 }
             }
@@ -171,6 +172,19 @@ impl Flow {
         }
         if self.unacked_segments >= SEGMENTS_PER_ACK {
             self.transmit();
+            self.send_due_ack();
+        }
+    }
+
+    /// Answers a segment that lies beyond a gap or fills one. With SACK, one ACK can report many
+    /// segments, so it may wait for [`SEGMENTS_PER_ACK`] or for the end of the batch.
+    fn answer_out_of_order(&mut self, answer: Output) {
+        let block = self.engine().reported_block();
+        let may_wait = block.is_some_and(|block| self.sack.note(block, self.received));
+        self.advertise(answer.window);
+        self.ack_due = true;
+        if !may_wait {
+            self.send_ack();
         }
     }
 }

@@ -43,24 +43,28 @@ impl Flow {
         self.transmit();
     }
 
-    pub(super) fn send_output(&mut self, output: Output) {
-        let end = output.position + output.len as i64;
-        let mut position = output.position;
+    fn send_output(&mut self, output: Output) {
         if output.len == 0 {
-            position = self.acceptable_position();
-        } else if self.window == 0 {
+            self.advertise(output.window);
+            return self.send_ack();
+        }
+        if self.window == 0 {
             // The timers send window probes that do not add to the bytes in flight.
             return;
-        } else {
-            self.note_data(position, end);
         }
-        let fin = output.len > 0 && end == self.written && self.fin != Fin::Unwanted;
+        let end = output.position + output.len as i64;
+        self.note_data(output.position, end);
+        let fin = end == self.written && self.fin != Fin::Unwanted;
         if fin {
             self.note_fin();
         }
         self.advertise(output.window);
-        let seq = self.agreement.outgoing.seq(position);
+        let seq = self.agreement.outgoing.seq(output.position);
+        // A segment with data has no room for a SACK.
+        let has_gap = self.furthest > self.received;
+        let owes_sack = self.ack_due && has_gap && self.agreement.options.sack;
         let (ack, window) = self.acknowledgement();
+        self.ack_due = owes_sack;
         let Some(engine) = &mut self.engine else {
             return;
         };
@@ -103,6 +107,12 @@ impl Flow {
         self.send_empty(TcpControl::None, self.acceptable_position());
     }
 
+    pub(super) fn send_due_ack(&mut self) {
+        if self.ack_due && !self.ended {
+            self.send_ack();
+        }
+    }
+
     /// Sends an old sequence number, which the peer has to answer with its window.
     pub(super) fn send_probe(&mut self) {
         self.send_empty(TcpControl::None, self.acked_with_fin() - 1);
@@ -120,7 +130,11 @@ impl Flow {
     fn send_empty(&mut self, control: TcpControl, position: i64) {
         let (key, seq) = (self.agreement.key, self.agreement.outgoing.seq(position));
         let (ack, window) = self.acknowledgement();
-        let packet = key.packet(&key.segment(control, seq, Some(ack), window));
+        let mut segment = key.segment(control, seq, Some(ack), window);
+        if control != TcpControl::Rst {
+            segment.sack_ranges = self.sack.ranges(self.received, self.agreement.incoming);
+        }
+        let packet = key.packet(&segment);
         self.environment.wire.send(self.hop, &packet);
     }
 

@@ -81,9 +81,7 @@ impl Flow {
             self.unless_ended(Self::run_probes),
             self.unless_ended(Self::run_keepalive),
         ];
-        if self.ack_due && !self.ended {
-            self.send_ack();
-        }
+        self.send_due_ack();
         let closing = self.unless_ended(Self::run_time_wait);
         let idle = self.release_engine();
         let deadlines = deadlines.into_iter().chain([closing, idle]);

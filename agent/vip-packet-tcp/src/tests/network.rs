@@ -120,7 +120,7 @@ impl Network {
         self.knock_with(key, &syn(key))
     }
 
-    fn knock_with(&mut self, key: Key, syn: &TcpRepr<'_>) -> Option<Script> {
+    pub fn knock_with(&mut self, key: Key, syn: &TcpRepr<'_>) -> Option<Script> {
         self.inject(&key.packet(syn));
         let packet = self.packets().pop()?;
         let (_, answer) = segment::parse(&packet)?;
