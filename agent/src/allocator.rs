@@ -6,6 +6,7 @@
 
 use libc::{MAP_ANONYMOUS, MAP_FAILED, MAP_PRIVATE, MREMAP_MAYMOVE, PROT_READ, PROT_WRITE};
 use mimalloc::MiMalloc;
+use mimalloc::sys::{mi_option_purge_delay, mi_option_set};
 use std::alloc::{GlobalAlloc, Layout};
 use std::ptr::null_mut;
 
@@ -15,6 +16,13 @@ const SMALL_MAX: usize = 80 << 10;
 const PAGE_MIN: usize = 4096;
 
 pub struct Allocator;
+
+/// Makes mimalloc return each empty page to the kernel at once. With its default delay, it reuses
+/// such pages while they are resident, and a few live blocks then keep a whole page in memory.
+pub fn release_empty_pages() {
+    // SAFETY: the call only stores a number, and no other thread exists yet.
+    unsafe { mi_option_set(mi_option_purge_delay, 0) };
+}
 
 const fn is_mapped(layout: Layout) -> bool {
     layout.size() > SMALL_MAX && layout.align() <= PAGE_MIN

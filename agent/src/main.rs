@@ -23,6 +23,8 @@ static MEMORY: allocator::Allocator = allocator::Allocator;
 
 fn main() -> ExitCode {
     ha_os::process::disable_huge_pages();
+    #[cfg(target_os = "linux")]
+    allocator::release_empty_pages();
     let Some(args) = args::parse() else {
         return ExitCode::from(2);
     };
