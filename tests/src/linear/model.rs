@@ -17,9 +17,9 @@ pub enum Word {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Order {
     pub word: Word,
-    /// `None` if not observed yet. It is then greater than `above`.
+    /// `None` if not observed yet. It is then at least `least`.
     pub number: Option<u64>,
-    pub above: u64,
+    pub least: u64,
 }
 
 #[derive(Clone, Debug)]
@@ -37,26 +37,31 @@ impl Model for OrderOfNode {
         Order {
             word: Word::Ready,
             number: Some(0),
-            above: 0,
+            least: 0,
         }
     }
 
     fn step(&self, state: &Order, op: &OrderOp) -> Option<Order> {
         match *op {
-            OrderOp::Set(word) => Some(Order {
-                word,
-                number: None,
-                above: state.number.unwrap_or(state.above),
-            }),
+            OrderOp::Set(word) => {
+                // `ready` needs no command for a node that is ready.
+                let may_do_nothing = word == Word::Ready && state.word == Word::Ready;
+                let step = u64::from(!may_do_nothing);
+                Some(Order {
+                    word,
+                    number: None,
+                    least: state.number.map_or(state.least, |known| known + step),
+                })
+            }
             OrderOp::Read(word, number) => {
                 let fits = match state.number {
                     Some(known) => known == number,
-                    None => number > state.above,
+                    None => number >= state.least,
                 };
                 (fits && word == state.word).then_some(Order {
                     word,
                     number: Some(number),
-                    above: 0,
+                    least: 0,
                 })
             }
         }
@@ -64,7 +69,7 @@ impl Model for OrderOfNode {
 
     fn is_past(&self, state: &Order, op: &OrderOp) -> bool {
         match op {
-            OrderOp::Read(_, number) => *number < state.number.unwrap_or(state.above + 1),
+            OrderOp::Read(_, number) => *number < state.number.unwrap_or(state.least),
             OrderOp::Set(_) => false,
         }
     }

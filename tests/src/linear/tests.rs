@@ -41,6 +41,25 @@ fn sequential_calls_pass_and_a_stale_read_fails() {
 }
 
 #[test]
+fn only_a_repeated_ready_may_keep_the_number() {
+    assert!(orders(&[
+        call(1, 2, Set(Ready)),
+        call(3, 4, Read(Ready, 0))
+    ]));
+    assert!(!orders(&[
+        call(1, 2, Set(Drain)),
+        call(3, 4, Set(Ready)),
+        call(5, 6, Read(Ready, 0)),
+    ]));
+    assert!(!orders(&[
+        call(1, 2, Set(Drain)),
+        call(3, 4, Read(Drain, 1)),
+        call(5, 6, Set(Drain)),
+        call(7, 8, Read(Drain, 1)),
+    ]));
+}
+
+#[test]
 fn concurrent_writes_take_one_order_for_all_readers() {
     let together = [call(1, 10, Set(Drain)), call(2, 9, Set(Maint))];
     let reads = |first, second| {
