@@ -273,10 +273,15 @@ impl<'a> Editor<'a> {
                 self.history.standing(alert)
             };
             let is_consequence = key.0 != cause.0;
-            // The loss of a whole machine is worse than any earlier fault on it.
-            let is_same_fault = alert.is_younger(SYMPTOMS_WITHIN, self.m.wall)
-                && !is_relapse
-                && (key.0 != ConditionKind::NodeDown || alert.cause == cause);
+            let is_worse = match key.0 {
+                // The loss of a whole machine is worse than any earlier fault on it.
+                ConditionKind::NodeDown => alert.cause != cause,
+                // A broken path between two nodes has moved no device.
+                ConditionKind::ServerDown => alert.cause.0 == ConditionKind::Connectivity,
+                _ => false,
+            };
+            let is_same_fault =
+                alert.is_younger(SYMPTOMS_WITHIN, self.m.wall) && !is_relapse && !is_worse;
             // Each critical condition takes another service from the devices.
             let adds_nothing =
                 event.severity < Severity::Critical && (is_consequence || is_same_fault);

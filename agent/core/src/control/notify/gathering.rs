@@ -6,7 +6,7 @@ use super::drills::{DrillRun, is_step};
 use super::history::History;
 use super::ledger::stored_alerts;
 use crate::base::time::outlasting;
-use crate::control::conditions::{CONFIRMED, RESTART};
+use crate::control::conditions::{CONFIRMED, ConditionKind, RESTART};
 use crate::model::{NotifyChannel, Severity};
 use crate::state::events::rating::Rated;
 use crate::state::events::typed::TypedEvent;
@@ -22,6 +22,8 @@ const FLAPPING_WAIT: Duration = outlasting(5, &[CONFIRMED]);
 const OUTAGE_END_WAIT: Duration = Duration::from_secs(10);
 /// The application of a rebooted machine passes its checks later than its agent answers.
 const RECOVERY_WAIT: Duration = Duration::from_secs(25);
+/// A stopped service fails a connectivity check before the health checks of its server.
+const SERVER_VERDICT_WAIT: Duration = Duration::from_secs(15);
 /// A restart of a service and the check of its result usually end within this time.
 const REPAIR_WAIT: Duration = Duration::from_secs(20);
 /// A real warning waits behind the failovers of a drill for at most this long.
@@ -62,12 +64,21 @@ pub(super) fn waits(notify: &NotifyChannel, pending: &[Rated<'_>], m: &NotifyCon
     if is_within(first, REPAIR_WAIT) && m.facts.is_repairing() {
         return true;
     }
+    if is_within(first, SERVER_VERDICT_WAIT) && pending.iter().all(is_broken_path) {
+        return true;
+    }
     let wait = if first.is_urgent {
         OUTAGE_END_WAIT
     } else {
         RECOVERY_WAIT
     };
     is_within(first, wait) && is_partial_recovery(notify, pending, m)
+}
+
+fn is_broken_path(rated: &Rated<'_>) -> bool {
+    rated
+        .change
+        .is_some_and(|c| c.kind == ConditionKind::Connectivity && !c.has_ended)
 }
 
 /// Whether the events report no new fault, and end some but not all conditions of an alert, or

@@ -160,6 +160,29 @@ fn a_problem_has_one_beginning_and_one_end_under_any_leader() {
 }
 
 #[test]
+fn an_outage_that_ends_before_its_mail_is_resolved_in_one_message() {
+    let mut mailbox = Mailbox::new(mail("a"));
+    mailbox.change(&[OUTAGE, SERVER], 0);
+    let messages = mailbox.change(&[], 100);
+    assert_eq!(messages.len(), 1, "{messages:?}");
+    assert!(messages[0].starts_with("ended"), "{messages:?}");
+}
+
+#[test]
+fn a_stopped_service_is_reported_as_such_although_a_path_fails_first() {
+    let mut mailbox = Mailbox::new(mail("a"));
+    assert_eq!(mailbox.change(&[PATH], 8), NOTHING);
+    assert_eq!(mailbox.change(&[SERVER, PATH], 2), ["warning b/s"]);
+    assert_eq!(mailbox.change(&[], 100), ["ended b/s"]);
+
+    // With slow health checks, the first message cannot wait for them.
+    let mut mailbox = Mailbox::new(mail("a"));
+    assert_eq!(mailbox.change(&[PATH], 30), ["warning path"]);
+    assert_eq!(mailbox.change(&[SERVER, PATH], 2), ["warning b/s"]);
+    assert_eq!(mailbox.change(&[], 100), ["ended b/s"]);
+}
+
+#[test]
 fn a_problem_that_gets_worse_is_sent_again() {
     let mut mailbox = Mailbox::new(mail("a"));
     assert_eq!(mailbox.change(&[SERVER], 100), ["warning b/s"]);
