@@ -28,7 +28,7 @@ pub enum TimeError {
 
 impl fmt::Display for TimeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        const EXAMPLES: &str = "use a time such as 9:30, 7:11 PM or 2026-12-18 22:00";
+        const EXAMPLES: &str = "use a time such as 9:30, 7:11 PM or YYYY-MM-DD 22:00";
         match self {
             Self::Invalid => f.write_str(EXAMPLES),
             Self::InvalidTimeOrDuration => write!(f, "{EXAMPLES}, or a duration such as 2h"),

@@ -6,7 +6,7 @@
 
 use crate::message::{Message, MessageEvent};
 use crate::outcome::DeliveryError;
-use crate::timeouts::{Timeouts, within};
+use crate::timeouts::{Timeouts, connect_within, within};
 use crate::{host_and_port, tls};
 use ha_core::base::text::printable;
 use ha_core::model::{SyslogFraming, Transport};
@@ -56,8 +56,7 @@ async fn transfer(
             SyslogFraming::Line => writeln!(all, "{line}"),
         };
     }
-    let stream = within(timeouts.request, source_ports::connect((host, port))).await?;
-    let mut stream = stream.map_err(failed)?;
+    let mut stream = connect_within(timeouts.request, (host, port)).await?;
     if over == Transport::Tls {
         let mut stream = tls::connect(stream, host, timeouts.request).await?;
         write_and_close(&mut stream, &all, timeouts).await?;

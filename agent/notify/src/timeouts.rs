@@ -1,7 +1,9 @@
 //! The time limits of a delivery attempt.
 
 use crate::outcome::DeliveryError;
+use ha_os::source_ports;
 use std::time::Duration;
+use tokio::net::TcpStream;
 
 /// The longest time that [`crate::send`] takes. An email with OAuth is the worst case.
 pub const SEND_MAX: Duration = {
@@ -33,6 +35,19 @@ impl Timeouts {
         session: Duration::from_secs(300),
         close: Duration::from_secs(1),
     };
+}
+
+/// Opens a connection to a receiver.
+pub(crate) async fn connect_within(
+    timeout: Duration,
+    (host, port): (&str, u16),
+) -> Result<TcpStream, DeliveryError> {
+    let stream = within(timeout, source_ports::connect((host, port))).await?;
+    stream.map_err(|error| {
+        DeliveryError::temporary(format!(
+            "cannot connect to port {port} of {host}, so check the name, the port and the firewall: {error}"
+        ))
+    })
 }
 
 /// Fails with a temporary error if `work` takes longer than `timeout`.

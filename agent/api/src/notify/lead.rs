@@ -299,7 +299,7 @@ fn drill(stored: Option<&StoredReport>) -> Statement {
     let report = stored.map(|stored| &stored.report);
     let (severity, result) = match report.map(|report| report.outcome()) {
         Some(Outcome::Passed) => (Severity::Notice, "passed"),
-        Some(Outcome::Incomplete) => (Severity::Notice, "passed, but skipped some steps"),
+        Some(Outcome::Incomplete) => (Severity::Notice, "is incomplete: it skipped some steps"),
         Some(Outcome::Interrupted) => (Severity::Notice, "was interrupted"),
         Some(Outcome::Failed) => (Severity::Warning, "failed"),
         None => (Severity::Warning, "ended without a report"),
@@ -346,11 +346,11 @@ impl<'a> Loss<'a> {
                 .sum(),
         };
         for service in records.outages {
-            let name = records
-                .facts
-                .config
-                .display_names
-                .service_name(&service.service);
+            let names = &records.facts.config.display_names;
+            let name = match service.last_name.as_str() {
+                "" => names.service_name(&service.service),
+                removed => removed,
+            };
             let overlaps = |p: &&pb::OutagePeriod| p.end_ms >= earliest && p.start_ms < until.0;
             for period in service.periods.iter().filter(overlaps) {
                 if period.is_unknown {
@@ -479,6 +479,30 @@ mod tests {
         assert!(
             lead.paragraphs[0].ends_with("devices could not use print for 32s."),
             "{lead:?}"
+        );
+    }
+
+    #[test]
+    fn a_removed_service_keeps_its_display_name() {
+        let outages = [pb::ServiceOutages {
+            service: "print".to_owned(),
+            last_name: "Printing".to_owned(),
+            periods: vec![pb::OutagePeriod {
+                start_ms: 10_000,
+                end_ms: 40_000,
+                ..Default::default()
+            }],
+            ..Default::default()
+        }];
+        let records = Records {
+            facts: &ClusterState::default().facts,
+            outages: &outages,
+            drills: &[],
+        };
+        let loss = Loss::between(Timestamp(10_000), Timestamp(40_000), &records);
+        assert_eq!(
+            loss.describe(),
+            "In that time, devices could not use Printing for 30s."
         );
     }
 

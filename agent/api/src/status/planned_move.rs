@@ -3,7 +3,7 @@
 use crate::context::Context;
 use ha_core::base::id::NodeId;
 use ha_core::control::carry_over::{ResetCause, may_move_first};
-use ha_core::control::controller::{Controller, RaftRole, Urgency};
+use ha_core::control::controller::{Controller, NodeReport, RaftRole, Urgency};
 use ha_proto::control as pb;
 use std::collections::BTreeMap;
 
@@ -32,17 +32,49 @@ fn effect(controller: &Controller, node: NodeId) -> pb::MoveEffect {
     let may_move_first = may_move_first(&controller.facts().config)
         && controller.successor(Urgency::Planned).is_some();
     let why_not = match result {
-        Ok(()) => "",
-        Err(ResetCause::NoProxy) => "no frontend uses the proxy",
-        Err(ResetCause::TurnedOff) => "cluster.toml has on_move = \"reset\"",
-        Err(ResetCause::Routed) => "the cluster has a routed VIP",
-        Err(ResetCause::Node) => {
-            "one of the two nodes has a floating IP, native mode, vip = \"bind\", an older kernel or a fault"
+        Ok(()) => String::new(),
+        Err(ResetCause::NoProxy) => "no frontend uses the proxy".to_owned(),
+        Err(ResetCause::TurnedOff) => "cluster.toml has on_move = \"reset\"".to_owned(),
+        Err(ResetCause::Routed) => "the cluster has a routed VIP".to_owned(),
+        Err(ResetCause::Node(unable)) => {
+            let name = controller.facts().node_name(unable);
+            inability(&name, controller.report_of(unable))
         }
     };
     pb::MoveEffect {
         keeps_connections: result.is_ok(),
-        why_not: why_not.to_owned(),
+        why_not,
         patch_moves_last: result.is_err() || !may_move_first,
+    }
+}
+
+/// Why a node cannot take part in keeping the connections.
+fn inability(name: &str, report: Option<&NodeReport>) -> String {
+    match report {
+        None => format!("{name} does not answer"),
+        Some(report) if report.eligible => {
+            format!("the vip mode or the kernel of {name} cannot keep them")
+        }
+        Some(report) => format!("{name} cannot own the virtual IPs: {}", report.why_not),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_reason_names_the_node_and_its_fault() {
+        let mut report = NodeReport {
+            why_not: "its proxy has failed".to_owned(),
+            ..NodeReport::default()
+        };
+        assert_eq!(inability("n2", None), "n2 does not answer");
+        assert_eq!(
+            inability("n2", Some(&report)),
+            "n2 cannot own the virtual IPs: its proxy has failed"
+        );
+        report.eligible = true;
+        assert!(inability("n2", Some(&report)).contains("vip mode"));
     }
 }

@@ -109,7 +109,7 @@ pub fn check_new_service_names(
     for (name, users) in shared.iter().take(PROBLEMS_MAX) {
         let leaf = leaves.iter().rfind(|leaf| names_service(leaf, name));
         let found = format!(
-            "the name {:?} for more than one service ({})",
+            "the name {:?} for more than one service (frontends {})",
             leaf.map_or(name, |leaf| &leaf.value),
             listed(users.iter().copied())
         );

@@ -64,6 +64,17 @@ pub fn truncate_chars(text: &mut String, max: usize) {
     text.truncate(first_chars(text, max).len());
 }
 
+/// Limits a text for people to `max` characters. A longer one ends with a whole word and ` ...`.
+pub fn truncate_words(text: &mut String, max: usize) {
+    const MARK: &str = " ...";
+    if first_chars(text, max).len() == text.len() {
+        return;
+    }
+    let room = first_chars(text, max.saturating_sub(MARK.len()));
+    text.truncate(room.rfind(' ').unwrap_or(room.len()));
+    text.push_str(MARK);
+}
+
 /// Replaces whatever follows the first `max` characters with `...`.
 pub fn abbreviated(text: &str, max: usize) -> String {
     match first_chars(text, max) {
@@ -105,6 +116,19 @@ mod tests {
             let mut text = "ä日x".to_owned();
             assert_eq!(abbreviated(&text, max), shown);
             truncate_chars(&mut text, max);
+            assert_eq!(text, kept);
+        }
+    }
+
+    #[test]
+    fn a_long_reason_ends_with_a_whole_word() {
+        for (whole, kept) in [
+            ("prüfung fails", "prüfung fails"),
+            ("prüfung failed", "prüfung ..."),
+            ("prüfungsfehler", "prüfungsf ..."),
+        ] {
+            let mut text = whole.to_owned();
+            truncate_words(&mut text, 13);
             assert_eq!(text, kept);
         }
     }

@@ -25,7 +25,7 @@ pub use finishing::{FinishEnd, Finishing};
 pub use ledger::{Ledger, PassedConnection, PassedConnections};
 pub use misdirection::MisdirectedClients;
 
-use crate::base::id::ServerId;
+use crate::base::id::{NodeId, ServerId};
 use crate::base::time::{Timestamp, outlasting};
 use crate::control::tickle::ClientConnection;
 use crate::model::{ClusterConfig, LocalPorts, OnMove};
@@ -67,8 +67,8 @@ pub enum ResetCause {
     TurnedOff,
     /// A VIP is routed, so the next owner may be unable to reach the former one by MAC address.
     Routed,
-    /// The `vip` mode, the kernel or a fault of one of the two nodes prevents it.
-    Node,
+    /// The `vip` mode, the kernel or a fault of this node prevents it.
+    Node(NodeId),
 }
 
 /// Checks what the whole cluster needs in order to carry connections over.

@@ -6,7 +6,7 @@
 //! ```
 
 use crate::base::id::NodeId;
-use crate::base::text::truncate_chars;
+use crate::base::text::truncate_words;
 use crate::model::{ConsistencyCheck, Member, Mesh, Severity};
 use crate::state::Facts;
 use crate::state::events::condition::{ConditionKind, ConditionNote};
@@ -65,7 +65,7 @@ impl CrossCheckReport {
         self.meshes.retain(|name, _| short(name));
         self.copies.retain(|name, _| short(name));
         let copies = self.copies.values_mut();
-        copies.for_each(|copy| truncate_chars(&mut copy.problem, TEXT_MAX));
+        copies.for_each(|copy| truncate_words(&mut copy.problem, TEXT_MAX));
         while self.meshes.len() > ENTRIES_MAX {
             self.meshes.pop_last();
         }
@@ -76,7 +76,7 @@ impl CrossCheckReport {
             mesh.broken.truncate(ENTRIES_MAX);
             mesh.broken
                 .iter_mut()
-                .for_each(|path| truncate_chars(&mut path.why, TEXT_MAX));
+                .for_each(|path| truncate_words(&mut path.why, TEXT_MAX));
             while mesh.reached.len() > ENTRIES_MAX {
                 mesh.reached.pop_last();
             }

@@ -3,12 +3,11 @@
 use super::{advice, starttls};
 use crate::limited::LimitedStream;
 use crate::outcome::{DeliveryError, FailureKind, Refusal};
-use crate::timeouts::{Timeouts, within};
+use crate::timeouts::{Timeouts, connect_within, within};
 use crate::tls::{self, Trust};
 use crate::with_causes;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use ha_os::source_ports;
 use lettre::Address;
 use lettre::transport::smtp::Error as SmtpError;
 use lettre::transport::smtp::authentication::{Credentials, DEFAULT_MECHANISMS, Mechanism};
@@ -85,8 +84,7 @@ impl Session {
         timeouts: Timeouts,
     ) -> Result<Session, DeliveryError> {
         let failed = |e: std::io::Error| DeliveryError::temporary(e.to_string());
-        let stream = within(timeouts.request, source_ports::connect((host, port))).await?;
-        let stream = stream.map_err(failed)?;
+        let stream = connect_within(timeouts.request, (host, port)).await?;
         let peer = stream.peer_addr().map_err(failed)?;
         let stream: Box<dyn AsyncTokioStream> = if port == IMPLICIT_TLS_PORT {
             let stream = tls::connect(stream, host, timeouts.request).await?;

@@ -62,7 +62,7 @@ fn read(form: &Form, now_ms: u64) -> Result<MaintainRequest, FieldError> {
     let zone = ha_config::zone::named(form.get("zone")).ok_or_else(|| {
         FieldError::new(
             "zone",
-            "enter a region and a city that this node knows, such as America/New_York, or UTC",
+            "enter a region and a city, such as America/New_York, or UTC. Windows names such as Eastern Standard Time do not work",
         )
     })?;
     let from_ms = time_text::future(form.get("at"), &zone, now_ms)

@@ -12,8 +12,9 @@ pub fn versions(frame: Frame<'_>, all: &[ConfigVersion]) -> Markup {
         h1 { "Configuration" }
         p.lead {
             "Each change creates a version. The pages " a href="/" { "Services" } ", " a href="/alerts" { "Alerts" } " and " a href="/settings" { "Settings" }
-            " have forms for the common settings. A rollback restores everything in a version except the timing."
+            " have forms for the common settings."
             @if allows(frame, Access::Admin) { " For all others, " a href={ (super::editor::URL) "?" (ORIGIN) "=/configuration" } { "edit cluster.toml" } "." }
+            " A rollback restores everything in a version except the timing."
         }
         table.plain.stack.versions {
             thead { tr { @for name in ["Version", "Applied", "User", "Changes", "State"] { th scope="col" { (name) } } } }

@@ -2,7 +2,7 @@
 
 use super::{HandoverReason, ObstacleKind, SharedEvidence};
 use crate::base::id::{NodeId, ServerId};
-use crate::base::text::truncate_chars;
+use crate::base::text::truncate_words;
 use crate::base::time::{Instant, Timestamp};
 use crate::base::version::VersionRange;
 use crate::control::direct::{DirectProbeResult, DirectReport};
@@ -220,7 +220,7 @@ impl NodeReport {
             &mut self.disk,
             &mut self.adapter,
         ] {
-            truncate_chars(text, FIELD_MAX);
+            truncate_words(text, FIELD_MAX);
         }
         let short = |kind: &String| kind.len() <= FIELD_MAX;
         self.checks = self
@@ -230,7 +230,7 @@ impl NodeReport {
             .take(FIELD_MAX)
             .collect();
         for text in self.down.values_mut().flat_map(HealthReason::texts) {
-            truncate_chars(text, FIELD_MAX);
+            truncate_words(text, FIELD_MAX);
         }
         self.details = self.details.bounded();
         self.vip_probe = self.vip_probe.bounded();

@@ -123,6 +123,8 @@ async fn a_search_begins_with_the_page_that_helps() {
         ("cannot print", "outages/cannot-print"),
         ("Users can’t print!", "outages/cannot-print"),
         ("Printers won't print", "outages/cannot-print"),
+        ("locked out", "tasks/sign-in"),
+        ("log out", "tasks/sign-in"),
         ("disk full", "outages/disk"),
         ("patching", "tasks/patch"),
         ("WSUS", "tasks/patch-unattended"),

@@ -143,8 +143,11 @@ pub fn carries_over(cx: &Context<'_>, to: NodeId, reason: &HandoverReason) -> bo
 
 pub fn check_carry_over(cx: &Context<'_>, to: NodeId) -> Result<(), ResetCause> {
     carry_over::check_cluster(&cx.facts)?;
-    let are_able = cx.own.can_carry_over && cx.report_of(to).is_some_and(|r| r.can_carry_over);
-    are_able.then_some(()).ok_or(ResetCause::Node)
+    if !cx.own.can_carry_over {
+        return Err(ResetCause::Node(cx.settings.me));
+    }
+    let is_able = cx.report_of(to).is_some_and(|r| r.can_carry_over);
+    is_able.then_some(()).ok_or(ResetCause::Node(to))
 }
 
 /// The handover with which this node begins to empty its machine. Where the move would reset the
