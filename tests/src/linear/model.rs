@@ -17,9 +17,19 @@ pub enum Word {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Order {
     pub word: Word,
-    /// `None` if not observed yet. It is then at least `least`.
+    /// `None` if not observed yet. It is then greater than `above`, unless `may_equal` is set.
     pub number: Option<u64>,
-    pub least: u64,
+    pub above: u64,
+    /// No call since the last observation has needed a command.
+    pub may_equal: bool,
+}
+
+impl Order {
+    /// The lowest number that a read can show.
+    fn least(&self) -> u64 {
+        self.number
+            .unwrap_or(self.above + u64::from(!self.may_equal))
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -37,7 +47,8 @@ impl Model for OrderOfNode {
         Order {
             word: Word::Ready,
             number: Some(0),
-            least: 0,
+            above: 0,
+            may_equal: false,
         }
     }
 
@@ -46,22 +57,23 @@ impl Model for OrderOfNode {
             OrderOp::Set(word) => {
                 // `ready` needs no command for a node that is ready.
                 let may_do_nothing = word == Word::Ready && state.word == Word::Ready;
-                let step = u64::from(!may_do_nothing);
                 Some(Order {
                     word,
                     number: None,
-                    least: state.number.map_or(state.least, |known| known + step),
+                    above: state.number.unwrap_or(state.above),
+                    may_equal: may_do_nothing && (state.number.is_some() || state.may_equal),
                 })
             }
             OrderOp::Read(word, number) => {
                 let fits = match state.number {
                     Some(known) => known == number,
-                    None => number >= state.least,
+                    None => number >= state.least(),
                 };
                 (fits && word == state.word).then_some(Order {
                     word,
                     number: Some(number),
-                    least: 0,
+                    above: 0,
+                    may_equal: false,
                 })
             }
         }
@@ -69,7 +81,7 @@ impl Model for OrderOfNode {
 
     fn is_past(&self, state: &Order, op: &OrderOp) -> bool {
         match op {
-            OrderOp::Read(_, number) => *number < state.number.unwrap_or(state.least),
+            OrderOp::Read(_, number) => *number < state.least(),
             OrderOp::Set(_) => false,
         }
     }

@@ -47,9 +47,10 @@ fn only_a_repeated_ready_may_keep_the_number() {
         call(3, 4, Read(Ready, 0))
     ]));
     assert!(!orders(&[
-        call(1, 2, Set(Drain)),
-        call(3, 4, Set(Ready)),
-        call(5, 6, Read(Ready, 0)),
+        call(1, 2, Set(Ready)),
+        call(3, 4, Set(Drain)),
+        call(5, 6, Set(Ready)),
+        call(7, 8, Read(Ready, 0)),
     ]));
     assert!(!orders(&[
         call(1, 2, Set(Drain)),
