@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::time::{Duration, Instant};
 
+use ha_core::routing::jobs::SILENCE_MAX;
 use ha_tests::client::Session;
 use ha_tests::cluster::{Cluster, Plan};
 use ha_tests::in_both_families;
@@ -17,8 +18,10 @@ use ha_tests::wait;
 
 const PAGE: &str = include_str!("../../../docs/advanced/client-addresses.md");
 const PORT: u16 = 9100;
-/// A reset arrives well within this time.
+/// A reply arrives well within this time.
 const REPORTED_WITHIN: Duration = Duration::from_secs(2);
+/// The next owner waits for a silent one. The client's next retransmission then gets the reset.
+const RESET_WITHIN: Duration = SILENCE_MAX.saturating_add(Duration::from_secs(4));
 
 in_both_families!(servers_see_the_client_address_with_any_owner);
 
@@ -78,7 +81,7 @@ fn servers_see_the_client_address_with_any_owner(family: Family) {
         );
         ha_tests::assert_timing!(
             Latency,
-            asked.elapsed() < REPORTED_WITHIN,
+            asked.elapsed() < RESET_WITHIN,
             "after {:?}",
             asked.elapsed()
         );
