@@ -296,7 +296,10 @@ impl<'a> Editor<'a> {
         });
         match self.alerts.iter().position(accounts_for_it) {
             Some(at) => {
-                self.alerts[at].cause = cause;
+                // One more broken path must not make the alert pass for that of a failed server.
+                if key.0 != ConditionKind::Connectivity || cause.0 != ConditionKind::ServerDown {
+                    self.alerts[at].cause = cause;
+                }
                 self.alerts[at].conditions.insert(key, event.event.seq);
             }
             None if is_repetition && self.was_left_open(&cause) => self.open_alert(&problem),
@@ -459,7 +462,12 @@ impl<'a> Editor<'a> {
                 until: dates.and_then(|(_, end)| end).unwrap_or(event.event.at),
             });
         }
+        // The other lane has the failures of the outage's servers, and would report a second end.
+        let servers = self.history.servers_behind(&key);
         self.mark_known(key, episode.map_or(event.event.seq, |e| e.last_event));
+        if let Some(known) = self.alerts.last_mut() {
+            known.conditions.extend(servers);
+        }
     }
 
     fn mark_known(&mut self, key: ConditionKey, up_to: u64) {

@@ -57,14 +57,14 @@ pub(super) fn waits(notify: &NotifyChannel, pending: &[Rated<'_>], m: &NotifyCon
         return is_within(first, FAILOVER_WAIT)
             || (m.awaits_condition && is_within(first, LOST_NODE_WAIT));
     }
-    let Some(first) = pending.first() else {
+    let Some(first) = lead_event(pending) else {
         return false;
     };
     // One message then says what has failed, what was done and whether that has worked.
     if is_within(first, REPAIR_WAIT) && m.facts.is_repairing() {
         return true;
     }
-    if is_within(first, SERVER_VERDICT_WAIT) && pending.iter().all(is_broken_path) {
+    if is_broken_path(first) && is_within(first, SERVER_VERDICT_WAIT) {
         return true;
     }
     let wait = if first.is_urgent {
@@ -73,6 +73,13 @@ pub(super) fn waits(notify: &NotifyChannel, pending: &[Rated<'_>], m: &NotifyCon
         RECOVERY_WAIT
     };
     is_within(first, wait) && is_partial_recovery(notify, pending, m)
+}
+
+/// The event from which the waits of a message count. A broken path leads only while it is alone,
+/// because its own wait must not use up that of a failed server.
+pub(super) fn lead_event<'a, 'b>(pending: &'a [Rated<'b>]) -> Option<&'a Rated<'b>> {
+    let other = pending.iter().find(|r| !is_broken_path(r));
+    other.or(pending.first())
 }
 
 fn is_broken_path(rated: &Rated<'_>) -> bool {

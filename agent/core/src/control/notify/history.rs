@@ -57,6 +57,23 @@ impl History {
         self.episodes.open(key)
     }
 
+    /// The failures of servers that are over and were part of a backend's latest outage, each with
+    /// its last event. Empty for any other condition.
+    pub(super) fn servers_behind(&self, key: &ConditionKey) -> Vec<(ConditionKey, u64)> {
+        let is_outage = key.0 == ConditionKind::BackendDown;
+        let Some(outage) = self.latest(key).filter(|_| is_outage) else {
+            return Vec::new();
+        };
+        let prefix = format!("{}/", key.1);
+        let parts = self.episodes.iter().filter(|((kind, server), failure)| {
+            *kind == ConditionKind::ServerDown
+                && server.starts_with(&prefix)
+                && failure.ended >= Some(outage.announced_at)
+                && Some(failure.announced_at) <= outage.ended
+        });
+        Vec::from_iter(parts.map(|(key, failure)| (key.clone(), failure.last_event)))
+    }
+
     pub(super) fn predates_channel(&self, key: &ConditionKey) -> bool {
         self.older.contains(key)
     }

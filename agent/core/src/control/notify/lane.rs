@@ -240,7 +240,7 @@ impl<'a> LaneView<'a> {
         self.key.1 == Lane::Urgent
             || self.notify.is_line_stream()
             || is_ahead
-            || batch.first().is_some_and(|r| waited(r, BATCH_WAIT_MAX))
+            || gathering::lead_event(batch).is_some_and(|r| waited(r, BATCH_WAIT_MAX))
             || (is_quiet && !self.m.awaits_condition)
     }
 

@@ -93,6 +93,10 @@ impl Episodes {
         self.0.retain(|_, episode| episode.ended.is_none());
     }
 
+    pub fn iter(&self) -> impl Iterator<Item = (&ConditionKey, &Episode)> {
+        self.0.iter()
+    }
+
     pub fn latest(&self, key: &ConditionKey) -> Option<&Episode> {
         self.0.get(key)
     }

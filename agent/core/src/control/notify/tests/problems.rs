@@ -172,13 +172,15 @@ fn an_outage_that_ends_before_its_mail_is_resolved_in_one_message() {
 fn a_stopped_service_is_reported_as_such_although_a_path_fails_first() {
     let mut mailbox = Mailbox::new(mail("a"));
     assert_eq!(mailbox.change(&[PATH], 8), NOTHING);
-    assert_eq!(mailbox.change(&[SERVER, PATH], 2), ["warning b/s"]);
+    assert_eq!(mailbox.change(&[SERVER, PATH], 5), ["warning b/s"]);
     assert_eq!(mailbox.change(&[], 100), ["ended b/s"]);
 
     // With slow health checks, the first message cannot wait for them.
     let mut mailbox = Mailbox::new(mail("a"));
     assert_eq!(mailbox.change(&[PATH], 30), ["warning path"]);
-    assert_eq!(mailbox.change(&[SERVER, PATH], 2), ["warning b/s"]);
+    let second_path = (Connectivity, "second", Warning);
+    let faults = [SERVER, PATH, second_path];
+    assert_eq!(mailbox.change(&faults, 5), ["warning b/s"]);
     assert_eq!(mailbox.change(&[], 100), ["ended b/s"]);
 }
 
