@@ -42,12 +42,12 @@ pub(crate) async fn connect_within(
     timeout: Duration,
     (host, port): (&str, u16),
 ) -> Result<TcpStream, DeliveryError> {
-    let stream = within(timeout, source_ports::connect((host, port))).await?;
-    stream.map_err(|error| {
-        DeliveryError::temporary(format!(
-            "cannot connect to port {port} of {host}, so check the name, the port and the firewall: {error}"
-        ))
-    })
+    let cause = match within(timeout, source_ports::connect((host, port))).await {
+        Ok(Ok(stream)) => return Ok(stream),
+        Ok(Err(error)) => DeliveryError::temporary(error.to_string()),
+        Err(silence) => silence,
+    };
+    Err(cause.context("cannot connect, so check the name, the port and the firewall"))
 }
 
 /// Fails with a temporary error if `work` takes longer than `timeout`.

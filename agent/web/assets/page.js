@@ -386,6 +386,7 @@
     if (refusal) return byId('main').replaceWith(parse(refusal.outerHTML));
     if (answer?.status >= 400) {
       const error = Object.assign(document.createElement('p'), { className: 'bad', role: 'alert', textContent: text });
+      if (form.previousElementSibling?.role === 'alert') form.previousElementSibling.remove();
       form.before(error);
       form.inert = false;
       return;

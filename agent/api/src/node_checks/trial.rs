@@ -221,7 +221,7 @@ fn unfit_everywhere(change: &Change<'_>, failure: &str) -> Problem {
         line: line_of(change.text, "[[virtual_ip]]"),
         key: "virtual_ip.check".to_owned(),
         found: format!("a health check that fails on every node ({failure})"),
-        remedy: "start the application on at least one node first, or correct its port or check: a node that fails the check can serve no virtual IP".to_owned(),
+        remedy: "start the application on at least one node first, or correct its port or check: a node that fails the check can serve no virtual IP, and on_all_down = \"release\" then stops every service".to_owned(),
     }
 }
 

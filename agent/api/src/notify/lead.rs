@@ -299,7 +299,7 @@ fn drill(stored: Option<&StoredReport>) -> Statement {
     let report = stored.map(|stored| &stored.report);
     let (severity, result) = match report.map(|report| report.outcome()) {
         Some(Outcome::Passed) => (Severity::Notice, "passed"),
-        Some(Outcome::Incomplete) => (Severity::Notice, "is incomplete: it skipped some steps"),
+        Some(Outcome::Incomplete) => (Severity::Notice, "skipped some steps, and is no pass"),
         Some(Outcome::Interrupted) => (Severity::Notice, "was interrupted"),
         Some(Outcome::Failed) => (Severity::Warning, "failed"),
         None => (Severity::Warning, "ended without a report"),

@@ -3,7 +3,8 @@
 use crate::context::Context;
 use ha_core::base::id::NodeId;
 use ha_core::control::carry_over::{ResetCause, may_move_first};
-use ha_core::control::controller::{Controller, NodeReport, RaftRole, Urgency};
+use ha_core::control::controller::{Controller, NodeReport, ObstacleKind, RaftRole, Urgency};
+use ha_core::control::vip_check::VipCheckState;
 use ha_proto::control as pb;
 use std::collections::BTreeMap;
 
@@ -52,11 +53,15 @@ fn effect(controller: &Controller, node: NodeId) -> pb::MoveEffect {
 fn inability(name: &str, report: Option<&NodeReport>) -> String {
     match report {
         None => format!("{name} does not answer"),
-        Some(report) if report.eligible => {
-            format!("the vip mode or the kernel of {name} cannot keep them")
+        Some(report) if report.eligible || spares_proxy(report) => {
+            format!("{name} cannot keep connections in its vip mode or with its kernel")
         }
         Some(report) => format!("{name} cannot own the virtual IPs: {}", report.why_not),
     }
+}
+
+fn spares_proxy(report: &NodeReport) -> bool {
+    report.obstacle == ObstacleKind::Disk || report.vip_check() == Some(VipCheckState::Failing)
 }
 
 #[cfg(test)]

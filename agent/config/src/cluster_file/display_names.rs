@@ -178,7 +178,7 @@ frontend = [
         let shared = parse_cluster("c", &text).unwrap().config;
         let problems = check_new_service_names("c", &text, &distinct, &shared).unwrap_err();
         assert_eq!(problems.0[0].line, 4, "{problems}");
-        assert!(problems.0[0].found.ends_with("(printing, scan)"));
+        assert!(problems.0[0].found.ends_with("(frontends printing, scan)"));
         for new in [&shared, &distinct] {
             assert_eq!(check_new_service_names("c", &text, &shared, new), Ok(()));
         }

@@ -15,7 +15,7 @@ mod wait;
 pub use wait::{ActionWait, WaitStep};
 
 use crate::base::id::NodeId;
-use crate::base::text::truncate_words;
+use crate::base::text::truncate_chars;
 use crate::base::time::{Instant, Timestamp};
 use crate::control::action_runs::ActionReport;
 use crate::control::mesh::CrossCheckReport;
@@ -96,7 +96,7 @@ impl NodeDetails {
                 &mut reported.differs,
                 &mut reported.problem,
             ] {
-                truncate_words(text, TEXT_MAX);
+                truncate_chars(text, TEXT_MAX);
             }
         }
         self.runs = self.runs.bounded();
