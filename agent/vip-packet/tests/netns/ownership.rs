@@ -127,8 +127,8 @@ fn a_port_that_does_not_forward_is_silent_and_loses_its_gateway() {
     lab.sh("switch", "ip link set to-a nomaster");
     let survey = lab.within("a", || a.vips.probe_segment(&[ip("10.77.0.3")]));
     assert_eq!(survey, SegmentProbe::Silent);
-    a.wait_for_obstacle(Some("no gateway answers"));
-    assert_eq!(b.vips.obstacle(), None);
+    wait_for("the lost gateway", || a.vips.lost_gateway().is_some());
+    assert_eq!(b.vips.lost_gateway(), None);
 }
 
 #[test]
