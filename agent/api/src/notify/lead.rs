@@ -348,6 +348,7 @@ impl<'a> Loss<'a> {
         for service in records.outages {
             let names = &records.facts.config.display_names;
             let name = match service.last_name.as_str() {
+                "" if service.is_floating_ip => names.virtual_ip_name(&service.service),
                 "" => names.service_name(&service.service),
                 removed => removed,
             };
@@ -431,7 +432,9 @@ fn and_more(headline: &str, others: usize) -> String {
 mod tests {
     use super::*;
     use ha_core::control::conditions::ConditionKind;
+    use ha_core::model::Naming;
     use ha_core::state::ClusterState;
+    use std::sync::Arc;
 
     /// The lead after n3 was unreachable from second 100 to 160, with an outage from 98 to 130.
     fn after_the_end(remaining: Option<Severity>) -> Lead {
@@ -482,27 +485,54 @@ mod tests {
         );
     }
 
-    #[test]
-    fn a_removed_service_keeps_its_display_name() {
+    /// Describes an outage of 30 seconds.
+    fn loss_of(service: pb::ServiceOutages, facts: &Facts) -> String {
         let outages = [pb::ServiceOutages {
-            service: "print".to_owned(),
-            last_name: "Printing".to_owned(),
             periods: vec![pb::OutagePeriod {
                 start_ms: 10_000,
                 end_ms: 40_000,
                 ..Default::default()
             }],
-            ..Default::default()
+            ..service
         }];
         let records = Records {
-            facts: &ClusterState::default().facts,
+            facts,
             outages: &outages,
             drills: &[],
         };
-        let loss = Loss::between(Timestamp(10_000), Timestamp(40_000), &records);
+        Loss::between(Timestamp(10_000), Timestamp(40_000), &records).describe()
+    }
+
+    #[test]
+    fn a_removed_service_keeps_its_display_name() {
+        let removed = pb::ServiceOutages {
+            service: "print".to_owned(),
+            last_name: "Printing".to_owned(),
+            ..Default::default()
+        };
         assert_eq!(
-            loss.describe(),
+            loss_of(removed, &Facts::default()),
             "In that time, devices could not use Printing for 30s."
+        );
+    }
+
+    #[test]
+    fn a_floating_ip_goes_by_its_display_name() {
+        let naming = Naming {
+            display_name: Some("Archive".to_owned()),
+            ..Default::default()
+        };
+        let mut facts = Facts::default();
+        let names = &mut Arc::make_mut(&mut facts.config).display_names;
+        names.virtual_ips.insert("vip2".to_owned(), naming);
+        let floating = pb::ServiceOutages {
+            service: "vip2".to_owned(),
+            is_floating_ip: true,
+            ..Default::default()
+        };
+        assert_eq!(
+            loss_of(floating, &facts),
+            "In that time, devices could not use Archive for 30s."
         );
     }
 

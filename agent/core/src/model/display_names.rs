@@ -36,6 +36,11 @@ impl DisplayNames {
         name_in(&self.backends, backend)
     }
 
+    /// The name of the application behind the local ports of a virtual IP, or else its identifier.
+    pub fn virtual_ip_name<'a>(&'a self, virtual_ip: &'a str) -> &'a str {
+        name_in(&self.virtual_ips, virtual_ip)
+    }
+
     pub fn port_name(&self, backend: &str, port: u16) -> Option<&str> {
         let names = &self.backends.get(backend)?.port_names;
         names.get(&port).map(String::as_str)
