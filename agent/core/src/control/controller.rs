@@ -454,6 +454,11 @@ impl Controller {
         RefusedPorts::of(routes, &context_of!(self).refusal_evidence())
     }
 
+    /// Whether a server on this node has lost a listener. Its checks may not have noticed yet.
+    pub fn has_closed_port(&self) -> bool {
+        !self.inputs.own.closed_ports.is_empty()
+    }
+
     /// Records the routes that apply from `now`.
     pub fn note_routes(&mut self, now: Instant, before: &Routes, after: &Routes) {
         self.leadership.direct.note_routes(after);

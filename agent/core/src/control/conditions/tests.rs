@@ -29,6 +29,7 @@ struct Site {
     owns: bool,
     has_quorum: bool,
     follows: bool,
+    has_closed_port: bool,
     can_commit: bool,
     confirmation: Confirmation,
     survivor: Option<NodeId>,
@@ -72,6 +73,7 @@ impl Site {
             owns: true,
             has_quorum: true,
             follows: false,
+            has_closed_port: false,
             can_commit: true,
             confirmation: Confirmation::Confirmed,
             survivor: None,
@@ -180,7 +182,10 @@ impl Site {
                 self.state.facts.clone(),
             );
             let (viewpoint, conditions) = match self.has_quorum {
-                true if self.follows => (Viewpoint::Follower, Vec::new()),
+                true if self.follows => {
+                    let has_closed_port = self.has_closed_port;
+                    (Viewpoint::Follower { has_closed_port }, Vec::new())
+                }
                 true if !self.can_commit => (Viewpoint::LeaderWithoutLog, observe(self)),
                 true => (Viewpoint::Leader, observe(self)),
                 false if self.survivor == Some(node(1)) => (Viewpoint::Survivor, observe(self)),

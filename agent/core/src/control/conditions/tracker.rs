@@ -67,8 +67,8 @@ pub enum Viewpoint {
     Leader,
     /// The same, but full or failed disks may keep its notes and its messages out of the log.
     LeaderWithoutLog,
-    /// Its event log is current.
-    Follower,
+    /// Its event log is current. It knows of a closed port of its own servers before the log does.
+    Follower { has_closed_port: bool },
     /// It serves without a lease, possibly beside a leader, and observes the servers and backends.
     Survivor,
     /// It knows only whether it has quorum.
@@ -89,7 +89,9 @@ impl Viewpoint {
         } else if c.serving_without_quorum().is_some() {
             Viewpoint::Survivor
         } else if is_caught_up {
-            Viewpoint::Follower
+            Viewpoint::Follower {
+                has_closed_port: c.has_closed_port(),
+            }
         } else {
             Viewpoint::Stale
         }
@@ -97,6 +99,15 @@ impl Viewpoint {
 
     const fn leads(self) -> bool {
         matches!(self, Self::Leader | Self::LeaderWithoutLog)
+    }
+
+    const fn follows(self) -> bool {
+        matches!(self, Self::Follower { .. })
+    }
+
+    /// The state of the disks or of the ports does not interrupt a role.
+    fn continues(self, before: Viewpoint) -> bool {
+        self == before || (self.leads() && before.leads()) || (self.follows() && before.follows())
     }
 }
 
@@ -134,7 +145,7 @@ pub struct Tracker {
     has_found_vip_free: bool,
     next_survey: Instant,
     seen: BTreeMap<Key, Seen>,
-    /// The present viewpoint, and when it began. The state of the disks does not interrupt a leadership.
+    /// The present viewpoint, and when its role began.
     viewpoint: (Viewpoint, Instant),
     /// The conditions that this node announced itself and has not yet ended, with their severities.
     raised: BTreeMap<Key, Severity>,
@@ -234,7 +245,7 @@ impl Tracker {
         self.seen
             .retain(|_, s| now.saturating_since(s.last) < CLEAR_AFTER);
         let (before, since) = self.viewpoint;
-        let continues = before == viewpoint || (before.leads() && viewpoint.leads());
+        let continues = viewpoint.continues(before);
         self.viewpoint = (viewpoint, if continues { since } else { now });
         let has_no_log = viewpoint == Viewpoint::LeaderWithoutLog;
         self.log_lost_at = has_no_log.then(|| self.log_lost_at.unwrap_or(now));

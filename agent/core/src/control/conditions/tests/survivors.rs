@@ -154,8 +154,10 @@ fn the_return_of_quorum_does_not_end_an_outage() {
 
 #[test]
 fn a_follower_without_a_working_server_awaits_the_verdicts_of_a_new_owner() {
-    for (is_up, end) in [(true, "1"), (false, "15")] {
+    let cases = [(true, false, "1"), (false, false, "15"), (true, true, "15")];
+    for (is_up, has_closed_port, end) in cases {
         let mut site = serving_site();
+        site.has_closed_port = has_closed_port;
         site.health(1, is_up, "refused");
         site.has_quorum = false;
         assert_eq!(site.run(60), ["5 quorum-lost crit"]);

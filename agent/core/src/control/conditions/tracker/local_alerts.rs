@@ -184,7 +184,7 @@ impl Tracker {
                 && !self.has_lasted(seen, now)
         };
         let has_just_started = now < self.started + self.settles_in();
-        let is_unjudged = viewpoint == Viewpoint::Follower
+        let is_unjudged = viewpoint.follows()
             && now < since + OUTAGE_KNOWN_WITHIN
             && self.has_new_owner_since_loss(facts)
             && !self.has_working_servers(facts);
@@ -204,6 +204,15 @@ impl Tracker {
         let Some(me) = facts.member_named(&self.me) else {
             return false;
         };
+        if let (
+            Viewpoint::Follower {
+                has_closed_port: true,
+            },
+            _,
+        ) = self.viewpoint
+        {
+            return false;
+        }
         let usabilities = Routes::from_facts(facts, &Overlay::default()).usabilities();
         let mut own = placement::on_node(facts, me.id).peekable();
         !facts.is_restarting(me.id)
@@ -230,7 +239,7 @@ impl Tracker {
             }
             ConditionKind::BackendDown if self.awaits_port_down(now, facts, &key.1) => true,
             // The next leader may have yet to log a warning that a leader without a log has raised.
-            kind if viewpoint == Viewpoint::Follower
+            kind if viewpoint.follows()
                 && announced < Severity::Critical
                 && now < since + OUTAGE_KNOWN_WITHIN + self.hold_time(kind).unwrap_or_default() =>
             {

@@ -179,7 +179,10 @@ impl Tracker {
 
     /// The reports that the caller should have the leader store.
     pub fn unrecorded(&self, facts: &Facts) -> Vec<Fault> {
-        let has_log = matches!(self.viewpoint.0, Viewpoint::Leader | Viewpoint::Follower);
+        let has_log = matches!(
+            self.viewpoint.0,
+            Viewpoint::Leader | Viewpoint::Follower { .. }
+        );
         if !has_log || self.witness.doubted_since.is_some() || !facts.records_faults() {
             return Vec::new();
         }
@@ -356,8 +359,8 @@ impl Tracker {
             return;
         }
         // A follower needs a moment to receive the entries that it has missed.
-        let knows_log = viewpoint.leads()
-            || (viewpoint == Viewpoint::Follower && now.boot >= since + CLEAR_AFTER);
+        let knows_log =
+            viewpoint.leads() || (viewpoint.follows() && now.boot >= since + CLEAR_AFTER);
         let Some(lost_at) = self.witness.doubted_since.take_if(|_| knows_log) else {
             return;
         };
