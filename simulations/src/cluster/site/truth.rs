@@ -114,7 +114,7 @@ fn excuse_for_lost_owner(site: &Site, node: usize) -> Option<Excuse> {
 }
 
 /// An owner can fail just as its alert is due, also because that write fills its disk. The next
-/// owner then sends the alert.
+/// owner then sends the alert, and may be the same node after a restart of its agent.
 fn is_alert_handed_over(site: &Site, node: usize) -> bool {
     /// The handover, and the next owner's confirmation of the outage.
     const DELAY_MAX: u64 = 6000;
@@ -124,7 +124,10 @@ fn is_alert_handed_over(site: &Site, node: usize) -> bool {
     let has_failed = |owner| {
         let is_new = |e: &Episode| e.trouble == Trouble::FullDisk && e.began_at >= began_at;
         let has_filled = site.machine(owner, |m| m.troubles_since(began_at).any(is_new));
-        let is_lost = !site.universe.is_started(owner) || !site.machine(owner, |m| m.is_heard());
+        let has_exited = site.machine(owner, |m| m.agent_down_at >= Some(began_at));
+        let is_lost = has_exited
+            || !site.universe.is_started(owner)
+            || !site.machine(owner, |m| m.is_heard());
         site.with(|m| m.waits.has_answered_since(owner, began_at))
             && (has_filled || (is_lost && has_just_moved))
     };
