@@ -53,13 +53,13 @@ pub(super) fn windows(site: &Site, node: u8) -> &Windows {
 
 /// The guide's `ha-agent setup` commands for the first server and for the others.
 pub(super) fn setup_commands() -> [String; 2] {
-    let page = super::page();
-    let (_, block) = page.split_once("```powershell\n").expect("a block");
-    let lines = block.lines().take_while(|line| *line != "```");
-    let typed = lines.filter_map(|line| line.strip_prefix("ha-agent ")?.split('#').next());
-    let typed = typed.map(|line| line.replace("10.0.0.", "10.77.0.").replace('\'', ""));
-    let commands: Vec<String> = typed.collect();
-    commands.try_into().expect("two setup commands")
+    ["node-1$ ha-agent ", "node-2$ ha-agent "].map(|prompt| {
+        let mut lines = super::page().lines();
+        let typed = lines.find_map(|line| line.strip_prefix(prompt));
+        typed
+            .expect("a setup command")
+            .replace("10.0.0.", "10.77.0.")
+    })
 }
 
 pub(super) fn set_up(site: &Site, node: u8, command: &str) {
