@@ -124,14 +124,13 @@ fn is_alert_handed_over(site: &Site, node: usize) -> bool {
     let has_failed = |owner| {
         let is_new = |e: &Episode| e.trouble == Trouble::FullDisk && e.began_at >= began_at;
         let has_filled = site.machine(owner, |m| m.troubles_since(began_at).any(is_new));
-        let has_exited = site.machine(owner, |m| m.agent_down_at >= Some(began_at));
-        let is_lost = has_exited
-            || !site.universe.is_started(owner)
-            || !site.machine(owner, |m| m.is_heard());
+        let is_lost = !site.universe.is_started(owner) || !site.machine(owner, |m| m.is_heard());
         site.with(|m| m.waits.has_answered_since(owner, began_at))
             && (has_filled || (is_lost && has_just_moved))
     };
-    lasted <= ALERTED_AFTER + DELAY_MAX && site.nodes().any(has_failed)
+    let exited_at = site.with(|m| m.waits.owner_exited_at);
+    let has_just_exited = exited_at.is_some_and(|at| now() <= at + DELAY_MAX);
+    lasted <= ALERTED_AFTER + DELAY_MAX && (has_just_exited || site.nodes().any(has_failed))
 }
 
 fn has_alert(site: &Site) -> bool {

@@ -30,6 +30,8 @@ pub(super) struct Waits {
     /// When the devices could last reach each node at the VIP.
     answered_at: BTreeMap<usize, u64>,
     is_vip_up: bool,
+    /// When an agent last exited while its node answered for the VIP.
+    pub owner_exited_at: Option<u64>,
     /// The node that began to answer for the VIP at each time.
     claims: BTreeMap<u64, usize>,
     owner_lacks_ports: bool,
@@ -368,6 +370,9 @@ fn follow_owner(site: &Site, has_quorum: bool) {
         .filter(|_| was_up && owner.is_none());
     if former.is_some_and(|node| site.machine(node, Machine::is_heard)) {
         on_vip_released(site);
+    }
+    if former.is_some_and(|node| !site.universe.is_started(node)) {
+        site.with(|m| m.waits.owner_exited_at = Some(now()));
     }
     let is_candidate = |m: &Machine| m.is_heard() && !m.has(Trouble::NoSourcePorts);
     // An agent also exits by itself, after a failed write.
