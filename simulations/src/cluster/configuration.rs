@@ -78,6 +78,12 @@ pub fn of(universe: &Universe, weight: u64) -> (ClusterConfig, String) {
         let variant = universe.with(|s| s.direct.variant());
         variant.configure(universe, &mut config);
     }
+    if universe.theme == Theme::StoppedUpgrade {
+        // The old agent's record version cannot store this default.
+        for backend in &mut config.backends {
+            backend.avoid_hung = false;
+        }
+    }
     if let Some(setup) = universe.survivors {
         config.on_quorum_loss = OnQuorumLoss::Serve;
         // The wider subnet includes the nodes' addresses.

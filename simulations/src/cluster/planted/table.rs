@@ -794,7 +794,12 @@ pub const ALL: &[Bug] = &[
         "own-clock",
         Planted::OwnClock,
         Theme::Anything,
-        &["same log, same state", "what was acknowledged survives"],
+        // A follower's later time makes the leader take its own data for a reverted snapshot.
+        &[
+            "fencing",
+            "same log, same state",
+            "what was acknowledged survives",
+        ],
     ),
     bug(
         "writes-at-newest",
