@@ -250,14 +250,17 @@ fn failures(looks: &mut Looks, site: &mut Site) {
     }
 }
 
+/// A session that sends enough to count as a job. A drain resets one that has been idle for 2 s.
 struct Kept(TcpStream);
 
 impl Kept {
     fn ask(&mut self) -> Result<String, String> {
         let mut answer = [0; 1024];
-        let asked = self
-            .0
-            .write_all(b"GET / HTTP/1.1\r\nHost: print.test\r\n\r\n");
+        let job = "x".repeat(16 << 10);
+        let length = job.len();
+        let request =
+            format!("GET / HTTP/1.1\r\nHost: print.test\r\nContent-Length: {length}\r\n\r\n{job}");
+        let asked = self.0.write_all(request.as_bytes());
         let read = asked
             .and_then(|()| self.0.read(&mut answer))
             .map_err(|e| format!("its session ended: {e}"))?;
