@@ -454,9 +454,10 @@ impl Controller {
         RefusedPorts::of(routes, &context_of!(self).refusal_evidence())
     }
 
-    /// Whether a server on this node has lost a listener. Its checks may not have noticed yet.
+    /// Whether a server on this node has a closed port. Its checks may not have noticed yet.
     pub fn has_closed_port(&self) -> bool {
-        !self.inputs.own.closed_ports.is_empty()
+        self.evidence
+            .has_closed_port(&self.inputs.facts, self.inputs.settings.me)
     }
 
     /// Records the routes that apply from `now`.

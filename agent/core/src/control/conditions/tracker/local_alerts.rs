@@ -204,12 +204,8 @@ impl Tracker {
         let Some(me) = facts.member_named(&self.me) else {
             return false;
         };
-        if let (
-            Viewpoint::Follower {
-                has_closed_port: true,
-            },
-            _,
-        ) = self.viewpoint
+        if let (Viewpoint::Follower { has_closed_port }, _) = self.viewpoint
+            && has_closed_port
         {
             return false;
         }

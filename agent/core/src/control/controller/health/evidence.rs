@@ -176,6 +176,14 @@ impl Evidence {
         }
     }
 
+    /// Whether a port that has worked is closed on a server of the node.
+    pub fn has_closed_port(&self, facts: &Facts, node: NodeId) -> bool {
+        self.closed
+            .keys()
+            .filter_map(|(server, _)| placement::of(facts, *server)?.node)
+            .any(|member| member.id == node)
+    }
+
     /// Notes the checks that a new configuration has added or changed.
     fn note_edits(&mut self, before: &Facts, after: &Facts) {
         for place in placement::all(after) {

@@ -193,6 +193,33 @@ fn an_absent_port_of_a_range_fails_only_if_the_cluster_knows_that_it_has_worked(
 }
 
 #[test]
+fn a_followers_port_without_a_listener_is_closed_if_it_has_ever_worked() {
+    let mut config = config(vec![backend("b", vec![server(1)])]);
+    config.frontends = vec![frontend("f", "b", RAW)];
+    let mut node = Node::new(Role::Server);
+    node.feed(Event::Raft(Node::news(RaftRole::Follower, 5, 5)));
+    node.applied(configure(config));
+    node.feed(Event::Own(Arc::new(NodeReport {
+        absent_ports: [(ServerId(1), [RAW].into())].into(),
+        ..NodeReport::default()
+    })));
+    node.wait(100);
+    assert!(!node.c.has_closed_port());
+    let worked = [("b".to_owned(), [RAW].into())].into();
+    node.applied(Command::RecordWorkingPorts(worked));
+    node.wait(100);
+    assert!(node.c.has_closed_port());
+}
+
+#[test]
+fn a_closed_port_on_another_node_is_not_this_nodes_own() {
+    let mut site = Site::new(Source::Auto);
+    site.report_closed(&SERVERS, RAW);
+    assert!(site.outage().is_some());
+    assert!(!site.0.c.has_closed_port());
+}
+
+#[test]
 fn a_port_that_a_client_has_used_is_recorded_once() {
     let mut site = Site::new(Source::Auto);
     site.connect(&SERVERS, IN_RANGE, true);
