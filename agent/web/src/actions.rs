@@ -13,7 +13,7 @@ use ha_proto::control::adjust_request::What;
 use ha_proto::control::{
     AdjustRequest, Asked, MaintainReply, MaintainRequest, MoveLeaderRequest, Override, StatusReply,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 use tonic::{Request, Status};
 
 /// An action on a server or a node.
@@ -191,7 +191,7 @@ impl Action {
         }
     }
 
-    pub fn fields(self, s: &StatusReply, fields: Fields<'_>) -> Markup {
+    pub fn fields(self, s: &StatusReply, fields: Fields<'_>) -> Html {
         let reason = fields.text("reason", "Reason", "Other users see it.");
         let close = "Close remaining sessions after";
         let sticky = [

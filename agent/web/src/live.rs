@@ -15,7 +15,7 @@ use ha_proto::control::EventsRequest;
 use http::StatusCode;
 use http_body_util::{BodyExt as _, StreamBody};
 use hyper::body::Frame;
-use maud::Render as _;
+use maud::ToHtml as _;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::hash::{DefaultHasher, Hasher as _};
@@ -125,7 +125,10 @@ impl ScreenStream {
 
     fn changes(&mut self, rendered: Rendered) -> String {
         let (main, mut parts) = (rendered.main, rendered.parts);
-        let summary = (Summary::ID.to_owned(), rendered.summary.render().0);
+        let summary = (
+            Summary::ID.to_owned(),
+            rendered.summary.to_html().into_string(),
+        );
         parts.push(summary.clone());
         let has = parts
             .iter()
@@ -139,7 +142,11 @@ impl ScreenStream {
                 .filter_map(|(part, differs)| differs.then_some(part))
                 .collect()
         } else {
-            [("main".to_owned(), main_element(false, &main).0), summary].into()
+            [
+                ("main".to_owned(), main_element(false, &main).into_string()),
+                summary,
+            ]
+            .into()
         };
         match updates.is_empty() {
             true => alive(),

@@ -8,7 +8,7 @@ use http::header::{
 use http::{Response, StatusCode};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt as _, Full};
-use maud::Markup;
+use maud::Html;
 use serde::Serialize;
 use std::convert::Infallible;
 use tonic::{Code, Status};
@@ -63,7 +63,7 @@ pub fn full_body(bytes: impl Into<Bytes>) -> Body {
     Full::new(bytes.into()).boxed_unsync()
 }
 
-pub fn page(status: StatusCode, markup: Markup) -> HttpResponse {
+pub fn page(status: StatusCode, markup: Html) -> HttpResponse {
     build(status, HTML, full_body(markup.into_string()))
 }
 

@@ -12,7 +12,7 @@ use ha_core::base::sync::lock;
 use ha_core::base::text::printable;
 use ha_core::state::trust::Access;
 use ha_proto::control::SessionsRequest;
-use maud::Markup;
+use maud::Html;
 use std::sync::{Arc, Mutex};
 use tonic::Status;
 
@@ -59,7 +59,7 @@ pub struct Screen {
 
 pub struct Rendered {
     pub title: String,
-    pub main: Markup,
+    pub main: Html,
     pub summary: Summary,
     /// The fragments of `main` that can change, by element id.
     pub parts: Vec<(String, String)>,

@@ -71,7 +71,7 @@ pub use table::Filter;
 use crate::host::WebUser;
 use ha_core::base::units::{span, utc};
 use ha_core::state::trust::Access;
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::LazyLock;
 
@@ -117,7 +117,7 @@ pub struct Frame<'a> {
 }
 
 /// Wraps `main` in the shared layout.
-pub fn page(frame: Frame<'_>, main: Markup) -> Markup {
+pub fn page(frame: Frame<'_>, main: Html) -> Html {
     let brand = if frame.cluster.is_empty() {
         "ha-agent"
     } else {
@@ -179,12 +179,12 @@ pub fn page(frame: Frame<'_>, main: Markup) -> Markup {
 }
 
 /// Wraps a page's content. The pages of a guest, who has not signed in, are narrow and centred.
-pub fn main_element(is_guest: bool, content: &Markup) -> Markup {
+pub fn main_element(is_guest: bool, content: &Html) -> Html {
     html! { main #main.guest[is_guest] tabindex="-1" { (content) } }
 }
 
 /// Renders an error or notice page.
-pub fn notice(frame: Frame<'_>, message: &str, help: Markup) -> Markup {
+pub fn notice(frame: Frame<'_>, message: &str, help: Html) -> Html {
     page(
         frame,
         html! {
@@ -198,7 +198,7 @@ pub fn notice(frame: Frame<'_>, message: &str, help: Markup) -> Markup {
 }
 
 /// Renders a date and time in UTC, which the script converts to the browser's time zone.
-pub fn time(at_ms: u64) -> Markup {
+pub fn time(at_ms: u64) -> Html {
     let utc = utc(at_ms);
     html! {
         @if at_ms == 0 { "–" } @else {
@@ -208,7 +208,7 @@ pub fn time(at_ms: u64) -> Markup {
 }
 
 /// Renders the time since `at_ms`, which the script keeps current.
-fn age(at_ms: u64, now_ms: u64) -> Markup {
+fn age(at_ms: u64, now_ms: u64) -> Html {
     html! {
         @if at_ms == 0 { "–" } @else {
             time data-at=(at_ms) title=(utc(at_ms)) { (span(now_ms.saturating_sub(at_ms))) }
@@ -217,7 +217,7 @@ fn age(at_ms: u64, now_ms: u64) -> Markup {
 }
 
 /// Renders the identifier that commands and events use, unless it is also the display name.
-fn identifier(display_name: &str, id: &str) -> Markup {
+fn identifier(display_name: &str, id: &str) -> Html {
     html! { @if display_name != id { " " span.identifier { (id) } } }
 }
 

@@ -23,7 +23,7 @@ use ha_proto::control::{
     ApplyReply, ApplyRequest, ConfigVersion, RemoveSecretRequest, SetSecretRequest, StatusRequest,
 };
 use http::StatusCode;
-use maud::Markup;
+use maud::Html;
 use std::sync::Arc;
 use tonic::{Code, Status};
 
@@ -267,7 +267,7 @@ impl<'a> Edit<'a> {
     async fn edit_directory(
         &mut self,
         base: &Arc<Base>,
-    ) -> Result<(Edited, Option<Markup>), Failure> {
+    ) -> Result<(Edited, Option<Html>), Failure> {
         directory::clean_ca(&mut self.state)?;
         let mut result = None;
         if !self.is_confirmed() {

@@ -10,7 +10,7 @@ use crate::response::{self, HttpResponse, status_of};
 use crate::view::{Frame, help};
 use http::StatusCode;
 use http::request::Parts;
-use maud::{Markup, PreEscaped, html};
+use maud::{Html, html};
 use tokio::sync::Semaphore;
 
 /// Anyone can search, so searches have their own queue, in which they delay no other page.
@@ -26,7 +26,7 @@ impl Site {
         // Only the header depends on the user.
         let caller = self.authenticate(head, way).ok();
         let typed = String::from_iter(form.get("q").chars().take(QUERY_MAX));
-        let show = |status: StatusCode, title: &str, content: Markup| {
+        let show = |status: StatusCode, title: &str, content: Html| {
             let frame = match &caller {
                 Some(caller) => caller.frame(title, INDEX),
                 None => Frame {
@@ -46,9 +46,11 @@ impl Site {
             };
         }
         match manual.pages.iter().find(|(url, ..)| *url == path) {
-            Some((_, html, text)) => {
-                show(StatusCode::OK, title(text), PreEscaped((*html).to_owned()))
-            }
+            Some((_, html, text)) => show(
+                StatusCode::OK,
+                title(text),
+                Html::from_already_escaped_const(html),
+            ),
             None => {
                 let content = html! { h1 { "Not found" } p { "The manual has no such page. Search for its subject." } };
                 show(StatusCode::NOT_FOUND, "Not found", content)

@@ -8,7 +8,7 @@ use ha_config_edit::SEVERITIES;
 use ha_core::base::units::{count, span};
 use ha_core::state::trust::Access;
 use ha_proto::control::{NotifiesReply, NotifyAttempt, NotifyAttemptsReply, NotifyInfo};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// The query parameter with the channel whose test the page reports.
 pub const TESTED: &str = "tested";
@@ -64,7 +64,7 @@ pub fn alerts(
     channels: Result<&NotifiesReply, &str>,
     recent: &NotifyAttemptsReply,
     tested: Tested<'_>,
-) -> Markup {
+) -> Html {
     let mut poll = String::new();
     let banner = match tested {
         Tested::Nothing => html! {},
@@ -114,7 +114,7 @@ fn is_running(attempt: &NotifyAttempt) -> bool {
     !attempt.is_accepted && attempt.error.is_empty()
 }
 
-fn test_result(test: Option<&NotifyAttempt>) -> Markup {
+fn test_result(test: Option<&NotifyAttempt>) -> Html {
     html! {
         @match test {
             None => { p #tested .note.bad role="alert" { "The result of the test is unknown. Send another test." } }
@@ -134,7 +134,7 @@ fn test_result(test: Option<&NotifyAttempt>) -> Markup {
     }
 }
 
-fn introduction(frame: Frame<'_>) -> Markup {
+fn introduction(frame: Frame<'_>) -> Html {
     html! {
         p.lead { "An alert tells you when a service, a server or a node fails, and when it has recovered." }
         p.note { "No channel is set up, so an outage sends no alert." }
@@ -143,11 +143,11 @@ fn introduction(frame: Frame<'_>) -> Markup {
 }
 
 /// The page on which an admin chooses the kind of a new channel.
-pub fn kinds(frame: Frame<'_>) -> Markup {
+pub fn kinds(frame: Frame<'_>) -> Html {
     page(frame, html! { h1 { "Add channel" } (choices(frame)) })
 }
 
-fn choices(frame: Frame<'_>) -> Markup {
+fn choices(frame: Frame<'_>) -> Html {
     html! {
         div.cards { @for (url, name, about) in KINDS { section.card {
             h2 { "By " (name) }
@@ -159,7 +159,7 @@ fn choices(frame: Frame<'_>) -> Markup {
 }
 
 /// `attempts` has those of all channels, newest first.
-fn card(frame: Frame<'_>, channel: &NotifyInfo, attempts: &[NotifyAttempt]) -> Markup {
+fn card(frame: Frame<'_>, channel: &NotifyInfo, attempts: &[NotifyAttempt]) -> Html {
     let own = || attempts.iter().filter(|a| a.channel == channel.name);
     let messages = Vec::from_iter(own().filter(|a| !a.is_test));
     let delivery = messages.iter().find(|a| a.is_accepted);
@@ -208,7 +208,7 @@ fn card(frame: Frame<'_>, channel: &NotifyInfo, attempts: &[NotifyAttempt]) -> M
     }
 }
 
-fn badge(channel: &NotifyInfo, latest: Option<&NotifyAttempt>) -> Markup {
+fn badge(channel: &NotifyInfo, latest: Option<&NotifyAttempt>) -> Html {
     // `failed` does not cover a test that a user sent.
     let is_failing =
         !channel.failed.is_empty() || latest.is_some_and(|a| a.is_test && !a.error.is_empty());
@@ -223,7 +223,7 @@ fn badge(channel: &NotifyInfo, latest: Option<&NotifyAttempt>) -> Markup {
 }
 
 /// What a channel sends, in the words of its form.
-fn selection(channel: &NotifyInfo) -> Markup {
+fn selection(channel: &NotifyInfo) -> Html {
     let level = SEVERITIES
         .iter()
         .find(|(word, _)| *word == channel.severity);
@@ -234,7 +234,7 @@ fn selection(channel: &NotifyInfo) -> Markup {
     }
 }
 
-fn outcome(attempt: &NotifyAttempt) -> Markup {
+fn outcome(attempt: &NotifyAttempt) -> Html {
     html! {
         span.line.bad[!attempt.error.is_empty()] {
             @if is_running(attempt) { "Running" }
@@ -247,7 +247,7 @@ fn outcome(attempt: &NotifyAttempt) -> Markup {
     }
 }
 
-fn text(message: &str) -> Markup {
+fn text(message: &str) -> Html {
     prose(&without_url_secrets(message))
 }
 

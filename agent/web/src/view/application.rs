@@ -5,7 +5,7 @@ use super::states::{State, Tone};
 use ha_admin_client::states::application_note;
 use ha_proto::ApplicationState;
 use ha_proto::control::ApplicationStatus;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 pub(super) const NOT_PROXIED: &str = "Clients connect straight to the application on the active server, so the cluster keeps no sessions, statistics or history for them.";
 
@@ -27,7 +27,7 @@ fn state(application: &ApplicationStatus, is_restarting: bool) -> State {
     }
 }
 
-pub(super) fn entry(application: &ApplicationStatus, is_restarting: bool) -> Markup {
+pub(super) fn entry(application: &ApplicationStatus, is_restarting: bool) -> Html {
     let state = state(application, is_restarting);
     html! {
         div.entry {

@@ -8,7 +8,7 @@ use ha_admin_client::vip_moves;
 use ha_core::base::text::printable;
 use ha_core::state::events::EventKind;
 use ha_core::state::events::label::label;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 
 /// The fields of an audit log line that the page shows.
@@ -39,7 +39,7 @@ pub fn audit(
     grep: &str,
     entries: &[Entry],
     has_older: bool,
-) -> Markup {
+) -> Html {
     let main = html! {
         h1 { (frame.title) }
         p.lead { "Each node records changes and sign-ins. This is the log of " (node) ", with the newest entry first." }
@@ -86,7 +86,7 @@ mod tests {
             &[entry],
             false,
         )
-        .0;
+        .into_string();
         assert!(page.contains(">n2 is reachable again<details"), "{page}");
         assert!(page.contains("</summary>[was warning n2]"), "{page}");
     }

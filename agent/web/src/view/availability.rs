@@ -10,7 +10,7 @@ use ha_admin_client::availability::{
 };
 use ha_config::month::Day;
 use ha_core::base::units::measured;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// The headings of `ServiceReport::figures` after the availability.
 const FIGURES: [&str; 5] = [
@@ -35,7 +35,7 @@ pub fn report(
     scope: &Scope,
     report: &Report,
     now_ms: u64,
-) -> Markup {
+) -> Html {
     let days = scope.month.days(&scope.zone);
     let main = html! {
         div.head {
@@ -65,7 +65,7 @@ pub fn report(
     page(frame, main)
 }
 
-fn card(service: &ServiceReport, days: &[Day]) -> Markup {
+fn card(service: &ServiceReport, days: &[Day]) -> Html {
     let history = &service.history;
     let [availability, figures @ ..] = service.figures();
     let began_later = days
@@ -96,7 +96,7 @@ fn card(service: &ServiceReport, days: &[Day]) -> Markup {
     }
 }
 
-fn incidents(report: &Report) -> Markup {
+fn incidents(report: &Report) -> Html {
     let (drills, others): (Vec<_>, Vec<_>) =
         report.incidents().into_iter().partition(|i| i.is_drill);
     let has_drills = !drills.is_empty() || !report.faults(true).is_empty();
@@ -121,7 +121,7 @@ fn incidents(report: &Report) -> Markup {
     }
 }
 
-fn incident_table(report: &Report, all: &[Incident<'_>]) -> Markup {
+fn incident_table(report: &Report, all: &[Incident<'_>]) -> Html {
     html! {
         @if !all.is_empty() {
             table.plain.stack {
@@ -133,7 +133,7 @@ fn incident_table(report: &Report, all: &[Incident<'_>]) -> Markup {
     }
 }
 
-fn server_table(report: &Report) -> Markup {
+fn server_table(report: &Report) -> Html {
     let servers = Vec::from_iter(report.servers.iter().filter(|server| server.has_figures()));
     html! {
         @if servers.is_empty() { div.card.empty { p { "No fault of a server or node was recorded." } } } @else {
@@ -147,7 +147,7 @@ fn server_table(report: &Report) -> Markup {
     }
 }
 
-fn fault_table(report: &Report, of_drills: bool) -> Markup {
+fn fault_table(report: &Report, of_drills: bool) -> Html {
     let all = report.faults(of_drills);
     html! {
         @if !all.is_empty() {
@@ -171,11 +171,11 @@ fn fault_table(report: &Report, of_drills: bool) -> Markup {
     }
 }
 
-fn headings(names: &[&str]) -> Markup {
+fn headings(names: &[&str]) -> Html {
     html! { thead { tr { @for name in names { th scope="col" { (name) } } } } }
 }
 
-fn omitted(rows: usize, what: &str) -> Markup {
+fn omitted(rows: usize, what: &str) -> Html {
     html! {
         @if rows > INCIDENTS_MAX {
             p.quiet { "The table has the latest " (INCIDENTS_MAX) " of " (rows) " " (what) ". The totals and the CSV export include all of them." }
@@ -183,7 +183,7 @@ fn omitted(rows: usize, what: &str) -> Markup {
     }
 }
 
-fn row(report: &Report, incident: &Incident<'_>) -> Markup {
+fn row(report: &Report, incident: &Incident<'_>) -> Html {
     let length = measured(incident.end_ms - incident.start_ms);
     let has_one_length = incident.lost_ms.values().all(|ms| measured(*ms) == length);
     let unlisted = incident.lost_ms.len().saturating_sub(LISTED_MAX);

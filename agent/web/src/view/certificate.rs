@@ -4,7 +4,7 @@ use super::edit::sentence;
 use super::fields::{Fields, hidden};
 use super::{Frame, notice, page, prose, time};
 use ha_proto::control::WebUiStatusReply;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 pub const DISABLED: &str = "The cluster's HTTPS port is not enabled, so it uses no certificate. To enable it, run `ha-cli ui enable --allow NETWORK` on a node.";
 
@@ -14,7 +14,7 @@ pub enum Issuer {
     BuiltIn,
 }
 
-pub(super) fn summary(web: &WebUiStatusReply, may_change: bool) -> Markup {
+pub(super) fn summary(web: &WebUiStatusReply, may_change: bool) -> Html {
     if !web.enabled {
         return html! { p.quiet { (prose(DISABLED)) } };
     }
@@ -47,7 +47,7 @@ pub(super) fn summary(web: &WebUiStatusReply, may_change: bool) -> Markup {
     }
 }
 
-pub fn form(frame: Frame<'_>, issuer: Issuer, id: &str, fields: Fields<'_>) -> Markup {
+pub fn form(frame: Frame<'_>, issuer: Issuer, id: &str, fields: Fields<'_>) -> Html {
     let main = html! {
         form.ask method="post" {
             h1 { (frame.title) }
@@ -71,7 +71,7 @@ pub fn form(frame: Frame<'_>, issuer: Issuer, id: &str, fields: Fields<'_>) -> M
     page(frame, main)
 }
 
-pub fn replaced(frame: Frame<'_>, issuer: Issuer) -> Markup {
+pub fn replaced(frame: Frame<'_>, issuer: Issuer) -> Html {
     let message = match issuer {
         Issuer::Own => {
             "All nodes use your certificate within seconds. The status warns 30 days before it expires."

@@ -3,7 +3,7 @@
 use super::scene::Scene;
 use crate::snapshot::Snapshot;
 use ha_core::state::trust::Access;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// The page, the name and the purpose of each step.
 const STEPS: [(&str, &str, &str); 4] = [
@@ -44,7 +44,7 @@ fn progress(snapshot: &Snapshot) -> Option<[bool; 4]> {
 }
 
 /// Unlike the checklist, this note stays until the cluster has a second node.
-pub(super) fn single_node(scene: &Scene<'_>) -> Markup {
+pub(super) fn single_node(scene: &Scene<'_>) -> Html {
     let status = &scene.snapshot.status;
     // After a recovery, a problem card asks for the other nodes to rejoin.
     let is_shown =
@@ -58,7 +58,7 @@ pub(super) fn single_node(scene: &Scene<'_>) -> Markup {
     scene.part("single-node", element)
 }
 
-pub(super) fn checklist(scene: &Scene<'_>) -> Markup {
+pub(super) fn checklist(scene: &Scene<'_>) -> Html {
     let shown = progress(scene.snapshot).filter(|_| scene.allows(Access::Admin));
     let element = html! {
         section.card #checklist hidden[shown.is_none()] { @if let Some(done) = shown {

@@ -14,7 +14,7 @@ use ha_proto::control::{
     BindingInfo, JournalReply, ServerStatus, SessionsReply, StatusReply, WhereisReply,
 };
 use ha_proto::last_uses;
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::net::IpAddr;
 
 /// A client's connection history or the lookup error. `None` if it was not requested.
@@ -46,7 +46,7 @@ pub fn clients(
     status: &StatusReply,
     search: Option<&Search>,
     now_ms: u64,
-) -> Markup {
+) -> Html {
     let entered = fields.values.get("client");
     let is_list = search.is_some_and(|search| search.address.is_empty());
     let list = search.and_then(|search| search.devices.as_ref());
@@ -80,7 +80,7 @@ pub fn clients(
     page(frame, main)
 }
 
-fn server_filter(status: &StatusReply, fields: Fields<'_>) -> Markup {
+fn server_filter(status: &StatusReply, fields: Fields<'_>) -> Html {
     let names = Names::of(status);
     let paths = Vec::from_iter(status.servers.iter().map(|server| server.path()));
     let mut options = vec![("", "All servers")];
@@ -89,7 +89,7 @@ fn server_filter(status: &StatusReply, fields: Fields<'_>) -> Markup {
 }
 
 /// Replaces the search in a failover-only cluster, where all clients use the same server.
-pub fn clients_of_active_server(frame: Frame<'_>, status: &StatusReply) -> Markup {
+pub fn clients_of_active_server(frame: Frame<'_>, status: &StatusReply) -> Html {
     let main = html! {
         section.ask {
             h1 { "Clients" }
@@ -105,7 +105,7 @@ pub fn clients_of_active_server(frame: Frame<'_>, status: &StatusReply) -> Marku
     page(frame, main)
 }
 
-fn results(status: &StatusReply, entered: &str, search: &Search, now_ms: u64) -> Markup {
+fn results(status: &StatusReply, entered: &str, search: &Search, now_ms: u64) -> Html {
     let client = &search.address;
     html! {
         @if let Some(old) = &search.open.may_be_old { p.note.bad { "This page may be out of date: " (super::prose(&old.why)) } }
@@ -138,7 +138,7 @@ fn results(status: &StatusReply, entered: &str, search: &Search, now_ms: u64) ->
     }
 }
 
-fn whereis(status: &StatusReply, client: &str, found: &WhereisReply, now_ms: u64) -> Markup {
+fn whereis(status: &StatusReply, client: &str, found: &WhereisReply, now_ms: u64) -> Html {
     html! {
         section {
             div.head { h2 { (client) } a href="/clients" { "Show all devices" } }
@@ -198,7 +198,7 @@ fn servers_beside(status: &StatusReply, binding: &BindingInfo) -> Vec<String> {
         .collect()
 }
 
-fn history(status: &StatusReply, client: &str, past: HistoryResult<'_>) -> Markup {
+fn history(status: &StatusReply, client: &str, past: HistoryResult<'_>) -> Html {
     html! {
         section #history {
             h2 { "Connection history" }
@@ -214,7 +214,7 @@ fn history(status: &StatusReply, client: &str, past: HistoryResult<'_>) -> Marku
     }
 }
 
-fn earlier(status: &StatusReply, found: &JournalReply) -> Markup {
+fn earlier(status: &StatusReply, found: &JournalReply) -> Html {
     html! {
         @for s in &found.silent {
             p.note.bad { (s.node) " is unreachable: its sessions are missing from this list" }
@@ -242,7 +242,7 @@ fn earlier(status: &StatusReply, found: &JournalReply) -> Markup {
 }
 
 /// Renders the open sessions and their total.
-pub(super) fn connected(status: &StatusReply, client: &str, found: &SessionsReply) -> Markup {
+pub(super) fn connected(status: &StatusReply, client: &str, found: &SessionsReply) -> Html {
     let (shown, total) = (found.sessions.len() as u64, found.total);
     html! {
         section {

@@ -4,10 +4,10 @@ use super::edit::{ORIGIN, allows};
 use super::{Frame, page, time};
 use ha_core::state::trust::Access;
 use ha_proto::control::ConfigVersion;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// Renders all versions, of which the first is the active one.
-pub fn versions(frame: Frame<'_>, all: &[ConfigVersion]) -> Markup {
+pub fn versions(frame: Frame<'_>, all: &[ConfigVersion]) -> Html {
     let main = html! {
         h1 { "Configuration" }
         p.lead {
@@ -40,8 +40,8 @@ pub fn version(
     frame: Frame<'_>,
     this: &ConfigVersion,
     before: Option<&ConfigVersion>,
-    diff: Markup,
-) -> Markup {
+    diff: Html,
+) -> Html {
     let main = html! {
         h1 { "Configuration version " (this.version) }
         p.lead {

@@ -1,7 +1,7 @@
 //! The confirmation page for a change.
 
 use super::{Frame, page};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// A requested change and its effects.
 #[derive(Clone, Debug, Default)]
@@ -20,7 +20,7 @@ pub struct Confirmation {
     /// The action can also be scheduled as a maintenance window.
     pub can_schedule: bool,
     /// Additional form fields.
-    pub fields: Markup,
+    pub fields: Html,
     /// The form's id, which is part of its idempotency key.
     pub id: String,
     /// The target's last change. After another one, the form is refused.
@@ -31,7 +31,7 @@ pub struct Confirmation {
     pub overrule: Option<&'static str>,
 }
 
-pub fn confirm(frame: Frame<'_>, q: &Confirmation) -> Markup {
+pub fn confirm(frame: Frame<'_>, q: &Confirmation) -> Html {
     let is_dangerous = q.is_disruptive || !q.outages.is_empty() || q.overrule.is_some();
     page(
         frame,

@@ -7,7 +7,7 @@ use super::table::Filter;
 use ha_core::base::units::bytes;
 use ha_proto::control::{FrontendStatus, ServerStatus};
 use ha_proto::open_sessions;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 type Columns = [&'static str; 5];
 
@@ -26,7 +26,7 @@ const OF_SERVER: Columns = [
     "Failed connections",
 ];
 
-pub(super) fn counters(scene: &Scene<'_>, filter: &Filter) -> Markup {
+pub(super) fn counters(scene: &Scene<'_>, filter: &Filter) -> Html {
     let status = &scene.snapshot.status;
     let scope = filter.scope.to_lowercase();
     let is_wanted = |names: &[&str]| {
@@ -67,7 +67,7 @@ pub(super) fn counters(scene: &Scene<'_>, filter: &Filter) -> Markup {
     }
 }
 
-fn table(subject: &str, columns: Columns, rows: impl Iterator<Item = Markup>) -> Markup {
+fn table(subject: &str, columns: Columns, rows: impl Iterator<Item = Html>) -> Html {
     html! {
         table.plain.stack.counters {
             thead { tr {
@@ -80,7 +80,7 @@ fn table(subject: &str, columns: Columns, rows: impl Iterator<Item = Markup>) ->
 }
 
 /// A node without quorum does not know the VIP owner's counters.
-fn cells(scene: &Scene<'_>, columns: Columns, values: [String; 5]) -> Markup {
+fn cells(scene: &Scene<'_>, columns: Columns, values: [String; 5]) -> Html {
     html! {
         @for (label, value) in columns.into_iter().zip(values) {
             td data-label=(label) { @if scene.snapshot.is_stale() { "–" } @else { (value) } }
@@ -88,7 +88,7 @@ fn cells(scene: &Scene<'_>, columns: Columns, values: [String; 5]) -> Markup {
     }
 }
 
-fn service(scene: &Scene<'_>, f: &FrontendStatus) -> Markup {
+fn service(scene: &Scene<'_>, f: &FrontendStatus) -> Html {
     let (status, id) = (&scene.snapshot.status, format!("{}/Frontend", f.name));
     let mut all = scene.snapshot.stats.frontends.iter();
     let stats = all.find(|s| s.name == f.name && scene.snapshot.stats_error.is_empty());
@@ -110,7 +110,7 @@ fn service(scene: &Scene<'_>, f: &FrontendStatus) -> Markup {
     scene.part(&id, row)
 }
 
-fn server(scene: &Scene<'_>, s: &ServerStatus) -> Markup {
+fn server(scene: &Scene<'_>, s: &ServerStatus) -> Html {
     let (status, id) = (&scene.snapshot.status, s.path());
     let values = [
         open_sessions(grouped(s.sessions), s.uncounted().is_some()),

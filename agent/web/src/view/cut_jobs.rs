@@ -6,15 +6,15 @@ use ha_admin_client::names::Names;
 use ha_core::base::units::bytes;
 use ha_core::state::events::filter::JOBS_CUT;
 use ha_proto::control::{CutJob, EventRecord, StatusReply};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// Renders nothing for any other event.
-pub(super) fn link(event: &EventRecord) -> Markup {
+pub(super) fn link(event: &EventRecord) -> Html {
     html! { @if event.kind == JOBS_CUT { a.line href="/clients?cut=1" { "Show whose jobs were cut" } } }
 }
 
 /// `jobs` is the list, or the reason why the user may not read it.
-pub fn cut_jobs(frame: Frame<'_>, status: &StatusReply, jobs: Result<&[CutJob], &str>) -> Markup {
+pub fn cut_jobs(frame: Frame<'_>, status: &StatusReply, jobs: Result<&[CutJob], &str>) -> Html {
     let names = Names::of(status);
     let main = html! {
         h1 { "Cut jobs" }

@@ -16,7 +16,7 @@ use ha_core::state::trust::Access;
 use ha_proto::control::{EventRecord, NodeStatus, ServerStatus, SessionsReply};
 use ha_proto::open_sessions;
 use ha_proto::{AdminMode, NodeState, ServerDetail};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// The admin states: their form value and their label.
 const ADMIN_STATES: [(&str, &str); 3] = [
@@ -31,7 +31,7 @@ fn admin_label(admin: &str) -> &str {
 }
 
 /// Folds away the actions other than Patch and Return. `others` follow the admin states.
-fn more_actions(target: &str, admin: AdminMode, others: Markup) -> Markup {
+fn more_actions(target: &str, admin: AdminMode, others: Html) -> Html {
     html! {
         details #more-actions {
             summary { "More actions" }
@@ -46,11 +46,11 @@ fn more_actions(target: &str, admin: AdminMode, others: Markup) -> Markup {
     }
 }
 
-fn action(target: &str, word: &str, label: &str, effect: &str) -> Markup {
+fn action(target: &str, word: &str, label: &str, effect: &str) -> Html {
     html! { dt { a.button.small href=(change_url(word, target)) { (label) } } dd { (effect) } }
 }
 
-fn server_actions(scene: &Scene<'_>, s: &ServerStatus) -> Markup {
+fn server_actions(scene: &Scene<'_>, s: &ServerStatus) -> Html {
     let path = s.path();
     let is_forced = s.forced_until_ms > 0 || s.state().detail == ServerDetail::Forced;
     let others = html! {
@@ -68,7 +68,7 @@ fn server_actions(scene: &Scene<'_>, s: &ServerStatus) -> Markup {
     }
 }
 
-fn node_actions(scene: &Scene<'_>, n: &NodeStatus) -> Markup {
+fn node_actions(scene: &Scene<'_>, n: &NodeStatus) -> Html {
     let others = html! {
         @if n.name == scene.snapshot.status.leader {
             (action(&n.name, "lead", "Move VIP away", "Makes another node the VIP owner."))
@@ -89,7 +89,7 @@ fn node_actions(scene: &Scene<'_>, n: &NodeStatus) -> Markup {
     }
 }
 
-fn recent(scene: &Scene<'_>, events: &[EventRecord]) -> Markup {
+fn recent(scene: &Scene<'_>, events: &[EventRecord]) -> Html {
     let events = list(events, None, scene.snapshot.now_ms);
     scene.part(
         "last",
@@ -103,7 +103,7 @@ pub fn server(
     graphs: &Graphs,
     sessions: Option<&SessionsReply>,
     events: &[EventRecord],
-) -> Markup {
+) -> Html {
     let snapshot = scene.snapshot;
     let (state, reason) = of_server(snapshot, s);
     let title = html! {
@@ -127,7 +127,7 @@ pub fn server(
     }
 }
 
-fn server_facts(snapshot: &Snapshot, s: &ServerStatus) -> Markup {
+fn server_facts(snapshot: &Snapshot, s: &ServerStatus) -> Html {
     html! {
         dl #facts.facts {
             div { dt { "Address" } dd {
@@ -161,7 +161,7 @@ fn server_facts(snapshot: &Snapshot, s: &ServerStatus) -> Markup {
     }
 }
 
-fn server_details(s: &ServerStatus) -> Markup {
+fn server_details(s: &ServerStatus) -> Html {
     technical_details(html! {
         div { dt { "Identifier" } dd { (s.path()) } }
         div { dt { "HAProxy status" } dd { (s.status) } }
@@ -169,11 +169,11 @@ fn server_details(s: &ServerStatus) -> Markup {
     })
 }
 
-fn technical_details(facts: Markup) -> Markup {
+fn technical_details(facts: Html) -> Html {
     html! { details #technical { summary { "Technical details" } dl.facts { (facts) } } }
 }
 
-pub fn node(scene: &Scene<'_>, n: &NodeStatus, events: &[EventRecord]) -> Markup {
+pub fn node(scene: &Scene<'_>, n: &NodeStatus, events: &[EventRecord]) -> Html {
     let status = &scene.snapshot.status;
     let is_about_it = |kind: &str| kind.starts_with("node-") || kind.ends_with("-fault");
     let faults = status
@@ -209,7 +209,7 @@ pub fn node(scene: &Scene<'_>, n: &NodeStatus, events: &[EventRecord]) -> Markup
     }
 }
 
-fn node_facts(snapshot: &Snapshot, n: &NodeStatus) -> Markup {
+fn node_facts(snapshot: &Snapshot, n: &NodeStatus) -> Html {
     html! {
         dl #facts.facts {
             div { dt { "Address" } dd { strong { (n.address) } } }
@@ -223,7 +223,7 @@ fn node_facts(snapshot: &Snapshot, n: &NodeStatus) -> Markup {
     }
 }
 
-fn consensus(snapshot: &Snapshot, n: &NodeStatus) -> Markup {
+fn consensus(snapshot: &Snapshot, n: &NodeStatus) -> Html {
     let s = &snapshot.status;
     // The remaining time changes with every poll, so only show that the lease is valid.
     let lease = match n.name == s.leader && s.lease_left_ms > 0 {

@@ -9,7 +9,7 @@ use ha_core::base::text::printable;
 use ha_core::base::units::utc;
 use ha_os::dns::HostName;
 use ha_proto::control::{Device, DevicesReply, MissingSessions, StatusReply};
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::collections::HashMap;
 use std::net::IpAddr;
 
@@ -50,7 +50,7 @@ pub fn offset(filter: &Form) -> u32 {
     filter.get("offset").parse().unwrap_or(0)
 }
 
-pub(super) fn list(status: &StatusReply, filter: &Form, list: &DeviceList) -> Markup {
+pub(super) fn list(status: &StatusReply, filter: &Form, list: &DeviceList) -> Html {
     let found = &list.found;
     let is_filtered = ["client", "server", "since"].map(|name| filter.get(name)) != [""; 3];
     let query = query(filter, list);
@@ -103,7 +103,7 @@ fn query(filter: &Form, list: &DeviceList) -> String {
     query
 }
 
-fn heading(list: &DeviceList) -> Markup {
+fn heading(list: &DeviceList) -> Html {
     let total = list.found.total;
     let devices = html! { (grouped(total)) @if total == 1 { " device" } @else { " devices" } };
     html! {
@@ -115,7 +115,7 @@ fn heading(list: &DeviceList) -> Markup {
     }
 }
 
-fn notes(status: &StatusReply, list: &DeviceList) -> Markup {
+fn notes(status: &StatusReply, list: &DeviceList) -> Html {
     let found = &list.found;
     html! {
         p.quiet {
@@ -145,7 +145,7 @@ fn notes(status: &StatusReply, list: &DeviceList) -> Markup {
     }
 }
 
-fn row(status: &StatusReply, list: &DeviceList, device: &Device) -> Markup {
+fn row(status: &StatusReply, list: &DeviceList, device: &Device) -> Html {
     // The first address of a network finds the network's sticky session.
     let address = device.client.split('/').next().unwrap_or_default();
     html! {
@@ -261,7 +261,7 @@ fn omissions(list: &DeviceList) -> Vec<String> {
 }
 
 /// Links to a server, and shows its state unless it is healthy.
-fn server(status: &StatusReply, path: &str) -> Markup {
+fn server(status: &StatusReply, path: &str) -> Html {
     let names = path.split_once('/');
     let found = status
         .servers
@@ -275,7 +275,7 @@ fn server(status: &StatusReply, path: &str) -> Markup {
 }
 
 /// Names the servers whose direct connections are unknown.
-pub(super) fn missing(status: &StatusReply, servers: &[MissingSessions]) -> Markup {
+pub(super) fn missing(status: &StatusReply, servers: &[MissingSessions]) -> Html {
     html! {
         @for m in servers {
             p.note { "The direct connections of " (server_link(status, &m.server)) " are missing from this list: " @if !m.node.is_empty() { (m.node) ": " } (m.why) }

@@ -2,12 +2,12 @@
 
 use super::fields::Fields;
 use ha_core::model::directory::Directory;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 pub const TEST_NAME: &str = "test_name";
 pub const TEST_PASSWORD: &str = "test_password";
 
-pub(super) fn summary(directory: Option<&Directory>, may_change: bool) -> Markup {
+pub(super) fn summary(directory: Option<&Directory>, may_change: bool) -> Html {
     let Some(directory) = directory else {
         return html! {
             p { strong { "Off" } }
@@ -34,7 +34,7 @@ pub(super) fn summary(directory: Option<&Directory>, may_change: bool) -> Markup
     }
 }
 
-pub(super) fn test_fields(fields: Fields<'_>) -> Markup {
+pub(super) fn test_fields(fields: Fields<'_>) -> Html {
     html! {
         fieldset {
             legend { "Test sign-in" }
@@ -45,7 +45,7 @@ pub(super) fn test_fields(fields: Fields<'_>) -> Markup {
     }
 }
 
-pub fn test_result(success: &str, unusable: &[String]) -> Markup {
+pub fn test_result(success: &str, unusable: &[String]) -> Html {
     html! {
         p #tested .note.good role="status" { (success) }
         @for failure in unusable { p.note.unusable { "Cannot use the controller " (failure) "." } }

@@ -8,7 +8,7 @@ use crate::form::Form;
 use ha_admin_client::drill::{COLUMNS, Drill, Outcome, Plan, Report, StoredReport, Verdict};
 use ha_core::control::drill::Fault;
 use ha_proto::control::StatusReply;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// A plan, and the state of the cluster for which it was made.
 pub struct Proposal {
@@ -17,14 +17,14 @@ pub struct Proposal {
     pub epoch: u64,
 }
 
-fn framed(frame: Frame<'_>, content: Markup) -> Markup {
+fn framed(frame: Frame<'_>, content: Html) -> Html {
     page(
         frame,
         html! { h1 { (frame.title) } div.drill { (content) } (script()) },
     )
 }
 
-pub fn refused(frame: Frame<'_>, why: &str) -> Markup {
+pub fn refused(frame: Frame<'_>, why: &str) -> Html {
     let content = html! {
         p.note.bad role="alert" { (prose(&sentence(why))) }
         p.buttons { a.button href="/tools/drill" { "Plan again" } a.button href="/" { "Show services" } }
@@ -32,7 +32,7 @@ pub fn refused(frame: Frame<'_>, why: &str) -> Markup {
     framed(frame, content)
 }
 
-pub fn plan(frame: Frame<'_>, proposal: &Proposal, values: &Form, id: &str) -> Markup {
+pub fn plan(frame: Frame<'_>, proposal: &Proposal, values: &Form, id: &str) -> Html {
     let (plan, fields) = (
         &proposal.plan,
         Fields {
@@ -78,7 +78,7 @@ pub fn plan(frame: Frame<'_>, proposal: &Proposal, values: &Form, id: &str) -> M
     framed(frame, content)
 }
 
-pub fn running(frame: Frame<'_>, progress: Markup) -> Markup {
+pub fn running(frame: Frame<'_>, progress: Html) -> Html {
     let content = html! {
         div #controls data-token=(frame.token) {
             p { "Keep this page open. If you close it, the drill stops and the cluster moves the VIP back to its initial owner within a minute." }
@@ -91,7 +91,7 @@ pub fn running(frame: Frame<'_>, progress: Markup) -> Markup {
 }
 
 /// `state` is the encoded `drill`, which the script posts next.
-pub fn progress(drill: &Drill, state: &str) -> Markup {
+pub fn progress(drill: &Drill, state: &str) -> Html {
     let total = drill.plan.possible_steps().count();
     let activity = html! {
         p.quiet { (prose(&drill.activity())) @if let Some(why) = &drill.obstacle { ": " (prose(why)) } }
@@ -115,7 +115,7 @@ pub fn progress(drill: &Drill, state: &str) -> Markup {
 }
 
 /// The table of the stored reports.
-pub fn list(all: &[StoredReport]) -> Markup {
+pub fn list(all: &[StoredReport]) -> Html {
     let tone = |outcome| match outcome {
         Outcome::Passed => "badge good",
         Outcome::Failed => "badge bad",
@@ -139,7 +139,7 @@ pub fn list(all: &[StoredReport]) -> Markup {
     }
 }
 
-pub fn stored(frame: Frame<'_>, stored: &StoredReport) -> Markup {
+pub fn stored(frame: Frame<'_>, stored: &StoredReport) -> Html {
     let content = html! {
         p.quiet { strong { (stored.by) } " ran this drill, which ended at " (time(stored.at_ms)) "." }
         (results(&stored.report, None, html! {}))
@@ -148,7 +148,7 @@ pub fn stored(frame: Frame<'_>, stored: &StoredReport) -> Markup {
 }
 
 /// The report of a drill that has just ended.
-pub fn report(drill: &Drill, store_error: Option<String>) -> Markup {
+pub fn report(drill: &Drill, store_error: Option<String>) -> Html {
     let footnote = html! {
         @if let Some(why) = store_error {
             p.note { "The cluster could not store this report, so print the page to keep it. " (prose(&sentence(&why))) }
@@ -159,7 +159,7 @@ pub fn report(drill: &Drill, store_error: Option<String>) -> Markup {
     results(&drill.report(), drill.obstacle.as_deref(), footnote)
 }
 
-fn results(report: &Report, obstacle: Option<&str>, footnote: Markup) -> Markup {
+fn results(report: &Report, obstacle: Option<&str>, footnote: Html) -> Html {
     let outcome = report.outcome();
     let tone = |verdict| match verdict {
         Verdict::Passed => "badge good",

@@ -8,7 +8,7 @@ use crate::response::local_path;
 use ha_config_edit::{ChannelKind, EditForm, Field, Input, Job, Setting};
 use ha_core::state::trust::Access;
 use ha_proto::control::ApplyReply;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// The query parameter with which a page confirms a new configuration version.
 pub const APPLIED: &str = "applied";
@@ -31,7 +31,7 @@ pub struct Review<'a> {
     pub summary: &'a [String],
     pub lines: &'a [(char, String)],
     /// The result of a test of the new settings.
-    pub test: Option<Markup>,
+    pub test: Option<Html>,
     /// Whether there is a form to go back to.
     pub has_form: bool,
 }
@@ -42,13 +42,7 @@ pub fn allows(frame: Frame<'_>, role: Access) -> bool {
 }
 
 impl EditPage<'_> {
-    pub(super) fn render(
-        &self,
-        title: &str,
-        visible: &[&str],
-        body: Markup,
-        buttons: Markup,
-    ) -> Markup {
+    pub(super) fn render(&self, title: &str, visible: &[&str], body: Html, buttons: Html) -> Html {
         let is_shown = |name| ["token", "step"].contains(&name) || visible.contains(&name);
         // With the object in the URL, the browser's Back button can fetch the form again.
         let target = self.state.get("target");
@@ -77,7 +71,7 @@ impl EditPage<'_> {
         form: &EditForm,
         errors: &[FieldError],
         has_secret: impl Fn(&str) -> bool,
-    ) -> Markup {
+    ) -> Html {
         let errors = Vec::from_iter(
             errors
                 .iter()
@@ -113,7 +107,7 @@ impl EditPage<'_> {
         self.render(&form.title, &visible, body, buttons)
     }
 
-    pub fn review(&self, review: &Review<'_>) -> Markup {
+    pub fn review(&self, review: &Review<'_>) -> Html {
         let reply = review.reply;
         let (stated, settings) = match review.summary {
             [] => (reply.changes.as_slice(), None),
@@ -170,7 +164,7 @@ impl EditPage<'_> {
         applied_url(self.origin(), reviewed.saturating_add(1))
     }
 
-    pub fn retry(&self, why: &str) -> Markup {
+    pub fn retry(&self, why: &str) -> Html {
         let body = html! {
             p.note.bad role="alert" { (prose(&sentence(why))) }
             p { "Your input is kept. Another attempt cannot apply the change twice." }
@@ -181,7 +175,7 @@ impl EditPage<'_> {
     }
 }
 
-fn widget(fields: Fields<'_>, field: &Field, has_secret: bool) -> Markup {
+fn widget(fields: Fields<'_>, field: &Field, has_secret: bool) -> Html {
     let Field {
         name, label, help, ..
     } = field;
@@ -205,7 +199,7 @@ fn widget(fields: Fields<'_>, field: &Field, has_secret: bool) -> Markup {
     }
 }
 
-fn introduction(job: &Job) -> Markup {
+fn introduction(job: &Job) -> Html {
     match job {
         Job::AddService { profile } => html! {
             p.quiet {
@@ -236,7 +230,7 @@ pub fn applied_url(origin: &str, version: u64) -> String {
 }
 
 /// The banner that confirms a change.
-pub(super) fn applied(version: u64) -> Markup {
+pub(super) fn applied(version: u64) -> Html {
     html! {
         aside #applied aria-label="Confirmation" {
             p.note.good role="status" {
@@ -273,7 +267,7 @@ fn before_comment(line: &str) -> &str {
 }
 
 /// Renders a line of the agent's list of changes.
-pub(super) fn change(line: &str) -> Markup {
+pub(super) fn change(line: &str) -> Html {
     let verbs = [("+ ", "Add "), ("- ", "Remove "), ("~ ", "Change ")];
     let found = verbs
         .iter()
@@ -302,7 +296,7 @@ pub fn sentence(message: &str) -> String {
 }
 
 /// Renders lines that are marked with `+`, `-` or a space.
-pub fn diff(lines: &[(char, impl AsRef<str>)]) -> Markup {
+pub fn diff(lines: &[(char, impl AsRef<str>)]) -> Html {
     html! {
         pre.changed { @for (sign, line) in lines {
             @match sign {

@@ -4,7 +4,7 @@ use super::edit::{EditPage, diff, sentence};
 use super::prose;
 use crate::form::BODY_MAX;
 use ha_proto::control::{ConfigProblem, ConfigVersion};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 pub const URL: &str = "/edit/text";
 pub const TITLE: &str = "Edit cluster.toml";
@@ -37,7 +37,7 @@ pub fn fits(text: &str) -> bool {
     text.bytes().map(encoded_len).sum::<usize>() <= ENCODED_MAX
 }
 
-pub fn editor(page: &EditPage<'_>, feedback: Feedback<'_>) -> Markup {
+pub fn editor(page: &EditPage<'_>, feedback: Feedback<'_>) -> Html {
     let text = page.state.exact(TEXT);
     let body = html! {
         @match feedback {
@@ -73,7 +73,7 @@ pub fn editor(page: &EditPage<'_>, feedback: Feedback<'_>) -> Markup {
     page.render(TITLE, &[TEXT], body, buttons)
 }
 
-fn problem(problem: &ConfigProblem, text: &str) -> Markup {
+fn problem(problem: &ConfigProblem, text: &str) -> Html {
     let index = (problem.line as usize).checked_sub(1);
     let line = index.and_then(|index| text.split('\n').nth(index));
     html! {

@@ -13,7 +13,7 @@ use ha_core::model::Severity;
 use ha_core::state::events::EVENTS_MAX;
 use ha_core::state::events::label::label;
 use ha_proto::control::{EventRecord, Failover};
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::ops::Range;
 
 /// The time ranges of the search form, with their labels.
@@ -75,7 +75,7 @@ pub fn events(
     query: &Form,
     has_quorum: bool,
     now_ms: u64,
-) -> Markup {
+) -> Html {
     let (grep, since) = (query.get("grep"), query.get("since"));
     let least = event_severity(query.get("severity"));
     let incident = incident_range(since);
@@ -131,7 +131,7 @@ pub fn events_csv(found: &[EventRecord]) -> String {
     file
 }
 
-pub fn list(events: &[EventRecord], reports: Option<&[Failover]>, now_ms: u64) -> Markup {
+pub fn list(events: &[EventRecord], reports: Option<&[Failover]>, now_ms: u64) -> Html {
     html! {
         ol.events data-newest=(events.first().map_or(0, |e| e.seq)) {
             @for event in events { (event_row(event, reports, now_ms)) }
@@ -140,7 +140,7 @@ pub fn list(events: &[EventRecord], reports: Option<&[Failover]>, now_ms: u64) -
     }
 }
 
-pub fn event_row(event: &EventRecord, reports: Option<&[Failover]>, now_ms: u64) -> Markup {
+pub fn event_row(event: &EventRecord, reports: Option<&[Failover]>, now_ms: u64) -> Html {
     html! {
         li id={ "event-" (event.seq) } class={ "event k-" (event.kind) } {
             span.when { (time(event.at_ms)) }

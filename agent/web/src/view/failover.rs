@@ -4,14 +4,14 @@ use super::prose;
 use ha_admin_client::vip_moves;
 use ha_core::base::units::{count, measured};
 use ha_proto::control::{EventRecord, Failover};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// The events about the VIP owner.
 pub(super) const OWNER_HISTORY: &str = "/events?grep=VIP+owner";
 
 /// Renders the report of a change of the VIP owner, and nothing for any other event. `reports` is
 /// `None` on a page that has not fetched them.
-pub(super) fn report(event: &EventRecord, reports: Option<&[Failover]>) -> Markup {
+pub(super) fn report(event: &EventRecord, reports: Option<&[Failover]>) -> Html {
     // The kind of an owner change covers other events too.
     if event.kind != "holder" || !vip_moves::is_owner_change(&event.text) {
         return html! {};
@@ -26,7 +26,7 @@ pub(super) fn report(event: &EventRecord, reports: Option<&[Failover]>) -> Marku
     html! { @if let Some(report) = found { (timeline(report)) } }
 }
 
-fn timeline(f: &Failover) -> Markup {
+fn timeline(f: &Failover) -> Html {
     let gap = match f.gap_ms {
         Some(ms) => format!("Downtime {}", measured(ms)),
         None if f.told => "Downtime not measured".to_owned(),

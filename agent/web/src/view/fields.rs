@@ -3,7 +3,7 @@
 use super::edit::sentence;
 use super::prose;
 use crate::form::Form;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// Begins the name of a check box in a list: `tick.FIELD.ELEMENT`.
 pub const TICKED: &str = "tick.";
@@ -34,12 +34,12 @@ pub struct Fields<'a> {
 }
 
 impl Fields<'_> {
-    pub fn text(&self, name: &str, label: &str, help: &str) -> Markup {
+    pub fn text(&self, name: &str, label: &str, help: &str) -> Html {
         self.input("text", name, label, help)
     }
 
     /// Renders an `input` of the HTML type `kind`.
-    pub fn input(&self, kind: &str, name: &str, label: &str, help: &str) -> Markup {
+    pub fn input(&self, kind: &str, name: &str, label: &str, help: &str) -> Html {
         let control = html! {
             input type=(kind) id=(id(name)) name=(name) value=(self.values.get(name))
                 autocomplete="off" autocapitalize="off" spellcheck="false"
@@ -50,7 +50,7 @@ impl Fields<'_> {
 
     /// Renders a password field, whose value is never sent back. `autocomplete` is
     /// `current-password` or `new-password`.
-    pub fn password(&self, name: &str, label: &str, help: &str, autocomplete: &str) -> Markup {
+    pub fn password(&self, name: &str, label: &str, help: &str, autocomplete: &str) -> Html {
         let control = html! {
             input type="password" id=(id(name)) name=(name) autocomplete=(autocomplete)
                 aria-invalid=[self.invalid(name)] aria-describedby=(notes_id(name));
@@ -59,13 +59,13 @@ impl Fields<'_> {
     }
 
     /// Renders a field for a text file, which is never sent back.
-    pub fn secret_file(&self, name: &str, label: &str, help: &str) -> Markup {
+    pub fn secret_file(&self, name: &str, label: &str, help: &str) -> Html {
         self.file(name, label, help, "")
     }
 
     /// Renders a field for a PEM file. The script copies a chosen file into the text area, so the
     /// agent needs no parser for multipart forms.
-    pub fn file(&self, name: &str, label: &str, help: &str, text: &str) -> Markup {
+    pub fn file(&self, name: &str, label: &str, help: &str, text: &str) -> Html {
         let control = html! {
             input type="file" data-into=(id(name)) aria-label={ (label) ": choose a file" };
             textarea.mono id=(id(name)) name=(name) rows="3" placeholder="Or paste the file's text"
@@ -76,7 +76,7 @@ impl Fields<'_> {
     }
 
     /// Renders a list of `options`, each a value and its text.
-    pub fn select(&self, name: &str, label: &str, help: &str, options: &[(&str, &str)]) -> Markup {
+    pub fn select(&self, name: &str, label: &str, help: &str, options: &[(&str, &str)]) -> Html {
         let control = html! {
             select id=(id(name)) name=(name)
                 aria-invalid=[self.invalid(name)] aria-describedby=(notes_id(name)) {
@@ -89,7 +89,7 @@ impl Fields<'_> {
     }
 
     /// Renders a check box, whose value is `1` if it is ticked.
-    pub fn checkbox(&self, name: &str, label: &str, help: &str) -> Markup {
+    pub fn checkbox(&self, name: &str, label: &str, help: &str) -> Html {
         html! {
             div.field {
                 label.check {
@@ -103,13 +103,7 @@ impl Fields<'_> {
     }
 
     /// Renders a list as a check box for each of `options`, and a text field for other elements.
-    pub fn list(
-        &self,
-        name: &str,
-        label: &str,
-        help: &str,
-        options: &[(String, String)],
-    ) -> Markup {
+    pub fn list(&self, name: &str, label: &str, help: &str, options: &[(String, String)]) -> Html {
         let elements = self.values.get(name).split(LIST_SEPARATOR);
         let (ticked, typed): (Vec<&str>, Vec<&str>) =
             elements.partition(|element| options.iter().any(|(value, _)| value == element));
@@ -134,7 +128,7 @@ impl Fields<'_> {
     }
 
     /// Renders the errors that concern the whole form, and a link to the first error of a field.
-    pub fn form_errors(&self) -> Markup {
+    pub fn form_errors(&self) -> Html {
         let of_field = self.errors.iter().find(|error| !error.field.is_empty());
         html! {
             @for error in self.errors.iter().filter(|error| error.field.is_empty()) {
@@ -146,11 +140,11 @@ impl Fields<'_> {
         }
     }
 
-    fn labelled(&self, name: &str, label: &str, help: &str, control: Markup) -> Markup {
+    fn labelled(&self, name: &str, label: &str, help: &str, control: Html) -> Html {
         html! { div.field { label for=(id(name)) { (label) } (control) (self.notes(name, help)) } }
     }
 
-    fn notes(&self, name: &str, help: &str) -> Markup {
+    fn notes(&self, name: &str, help: &str) -> Html {
         html! {
             div id=(notes_id(name)) {
                 @for error in self.errors.iter().filter(|error| error.field == name) {
@@ -169,7 +163,7 @@ impl Fields<'_> {
     }
 }
 
-pub fn hidden(name: &str, value: &str) -> Markup {
+pub fn hidden(name: &str, value: &str) -> Html {
     html! { input type="hidden" name=(name) value=(value); }
 }
 

@@ -4,7 +4,7 @@ use super::grouped;
 use crate::traffic_samples::{History, Point, Range, Subject};
 use ha_core::base::time::Instant;
 use ha_core::base::units::utc;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// The height in SVG units. The stylesheet scales the drawing.
 const HEIGHT: f64 = 100.0;
@@ -44,7 +44,7 @@ impl Graphs {
         (range, sampled(range))
     }
 
-    pub(super) fn render(&self) -> Markup {
+    pub(super) fn render(&self) -> Html {
         let open_unit = match self.range {
             Range::Hour => "maximum per minute",
             Range::Day => "maximum per 5 minutes",
@@ -71,7 +71,7 @@ impl Graphs {
         }
     }
 
-    fn graph(&self, title: &str, unit: &str, value: fn(Point) -> Option<f64>) -> Markup {
+    fn graph(&self, title: &str, unit: &str, value: fn(Point) -> Option<f64>) -> Html {
         let values: Vec<Option<f64>> = self.points.iter().copied().map(value).collect();
         let peak = values.iter().flatten().map(|v| v.ceil() as u64).max();
         let top = axis_top(peak.unwrap_or(0));
@@ -105,7 +105,7 @@ const fn label(range: Range) -> &'static str {
     }
 }
 
-pub(super) fn clock(at_ms: u64) -> Markup {
+pub(super) fn clock(at_ms: u64) -> Html {
     let utc = utc(at_ms);
     html! { time data-local="clock" datetime=(utc.replace(' ', "T")) { (utc[11..16]) " UTC" } }
 }
@@ -117,7 +117,7 @@ fn axis_top(peak: u64) -> u64 {
 }
 
 /// Draws each run of values as steps, and shades the gaps between them.
-fn plot(values: &[Option<f64>], top: u64) -> Markup {
+fn plot(values: &[Option<f64>], top: u64) -> Html {
     let (mut x, mut line, mut area, mut gaps) = (0, String::new(), String::new(), String::new());
     let y = |value: f64| (HEIGHT - HEIGHT * value / top as f64).round();
     for run in values.chunk_by(|a, b| a.is_some() == b.is_some()) {

@@ -4,11 +4,11 @@ use super::{Frame, page};
 use crate::manual::contents::{Chapter, chapters};
 use crate::manual::search::{QUERY_MAX, Query, directory};
 use crate::manual::{INDEX, Manual};
-use maud::{Markup, PreEscaped, html};
+use maud::{Html, html};
 
 /// Puts the link to the index and the search form above `content`. The navigation comes last, so
 /// that a phone and a screen reader begin with the page.
-pub fn help(frame: Frame<'_>, query: &str, content: &Markup, navigation: &Markup) -> Markup {
+pub fn help(frame: Frame<'_>, query: &str, content: &Html, navigation: &Html) -> Html {
     let main = html! {
         div.manual {
             form role="search" action=(INDEX) {
@@ -25,20 +25,20 @@ pub fn help(frame: Frame<'_>, query: &str, content: &Markup, navigation: &Markup
 }
 
 /// The table of contents, opened at the page `current`.
-pub fn navigation(manual: Manual, current: &str) -> Markup {
+pub fn navigation(manual: Manual, current: &str) -> Html {
     html! {
         nav aria-label="Manual" { (chapter_list(&chapters(manual), current)) }
     }
 }
 
-fn chapter_list(chapters: &[Chapter], current: &str) -> Markup {
+fn chapter_list(chapters: &[Chapter], current: &str) -> Html {
     html! {
         @for chapter in chapters {
             details open[chapter.contains(current)] {
-                summary { (PreEscaped(chapter.heading)) }
+                summary { (Html::from_already_escaped_const(chapter.heading)) }
                 @for entry in &chapter.entries {
-                    a href=(PreEscaped(entry.url)) aria-current=[(entry.url == current).then_some("page")] {
-                        (PreEscaped(entry.label))
+                    a href=(Html::from_already_escaped_const(entry.url)) aria-current=[(entry.url == current).then_some("page")] {
+                        (Html::from_already_escaped_const(entry.label))
                     }
                 }
                 (chapter_list(&chapter.subchapters, current))
@@ -47,7 +47,7 @@ fn chapter_list(chapters: &[Chapter], current: &str) -> Markup {
     }
 }
 
-pub fn results(manual: Manual, query: &Query) -> Markup {
+pub fn results(manual: Manual, query: &Query) -> Html {
     let hits = query.search(manual);
     html! {
         h1 { "Search results" }

@@ -3,10 +3,10 @@
 use super::prose;
 use crate::snapshot::Snapshot;
 use ha_proto::control::{HookNode, HookStatus};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// Renders the hooks. The folded section is hidden if none is configured.
-pub(super) fn hooks(snapshot: &Snapshot) -> Markup {
+pub(super) fn hooks(snapshot: &Snapshot) -> Html {
     let hooks = &snapshot.status.hooks;
     let rows = html! {
         @for hook in hooks {
@@ -45,7 +45,7 @@ pub(super) fn hooks(snapshot: &Snapshot) -> Markup {
     }
 }
 
-fn file_state(hook: &HookStatus, node: &HookNode, is_stale: bool) -> Markup {
+fn file_state(hook: &HookStatus, node: &HookNode, is_stale: bool) -> Html {
     let is_turn = hook.turn == node.node;
     html! {
         @if is_stale { span.quiet { "unknown without quorum" } }

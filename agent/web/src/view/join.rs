@@ -7,7 +7,7 @@ use crate::form::encoded;
 use ha_config_profiles::{JoinCommand, Profile, Shell};
 use ha_proto::control::{ServerStatus, StatusReply};
 use ha_proto::{JoinProgress, JoinStage, NodeState};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 const ROLES: [(&str, &str); 2] = [("server", "Server"), ("witness", "Witness")];
 const SHELLS: [(Shell, &str); 2] = [
@@ -46,7 +46,7 @@ pub fn verb(status: &StatusReply, name: &str) -> &'static str {
     }
 }
 
-pub fn form(frame: Frame<'_>, form: &JoinForm<'_>) -> Markup {
+pub fn form(frame: Frame<'_>, form: &JoinForm<'_>) -> Html {
     let (fields, status) = (form.fields, form.status);
     let replaced = fields.values.get("replace");
     let servers = status.servers.iter().filter(|s| s.node == replaced);
@@ -98,7 +98,7 @@ pub fn command(
     command: &JoinCommand<'_>,
     so_far: &JoinProgress,
     replaced: &str,
-) -> Markup {
+) -> Html {
     let main = html! {
         div.ask.join {
             h1 { (frame.title) }
@@ -136,14 +136,14 @@ pub fn server_state(status: &StatusReply, server: &ServerStatus) -> String {
     )
 }
 
-pub fn progress_page(frame: Frame<'_>, so_far: &JoinProgress, replaced: &str) -> Markup {
+pub fn progress_page(frame: Frame<'_>, so_far: &JoinProgress, replaced: &str) -> Html {
     page(
         frame,
         html! { div.ask.join { h1 { (frame.title) } (progress(so_far, replaced)) } },
     )
 }
 
-fn progress(progress: &JoinProgress, replaced: &str) -> Markup {
+fn progress(progress: &JoinProgress, replaced: &str) -> Html {
     let again = format!("/join?replace={}", encoded(replaced));
     let stage = match progress.stage {
         JoinStage::Failed => "Failed",

@@ -12,7 +12,7 @@ use ha_admin_client::states::usability;
 use ha_core::state::trust::Access;
 use ha_proto::Machine;
 use ha_proto::control::{NodeStatus, ServerStatus, StatusReply, VirtualIpStatus};
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
@@ -41,7 +41,7 @@ pub(super) fn address(vip: &VirtualIpStatus) -> &str {
     vip.address.split('/').next().unwrap_or_default()
 }
 
-pub(super) fn machines(scene: &Scene<'_>) -> Markup {
+pub(super) fn machines(scene: &Scene<'_>) -> Html {
     let status = &scene.snapshot.status;
     let columns = columns(status);
     let rows = rows(status);
@@ -70,7 +70,7 @@ pub(super) fn machines(scene: &Scene<'_>) -> Markup {
     scene.part("machines", table)
 }
 
-fn heading(scene: &Scene<'_>) -> Markup {
+fn heading(scene: &Scene<'_>) -> Html {
     let snapshot = scene.snapshot;
     let status = &snapshot.status;
     let vips = &status.virtual_ips;
@@ -203,7 +203,7 @@ impl<'a> Row<'a> {
         servers
     }
 
-    fn render(&self, scene: &Scene<'_>, columns: &[Column<'_>]) -> Markup {
+    fn render(&self, scene: &Scene<'_>, columns: &[Column<'_>]) -> Html {
         let status = &scene.snapshot.status;
         let is_owner = self.machine.name == status.holder && !status.virtual_ips.is_empty();
         html! {
@@ -264,7 +264,7 @@ impl<'a> Row<'a> {
         Vec::from_iter(backend.into_iter().chain(own)).join(": ")
     }
 
-    fn actions(&self, scene: &Scene<'_>) -> Markup {
+    fn actions(&self, scene: &Scene<'_>) -> Html {
         let machine = &self.machine;
         let is_out = machine.is_out();
         let status = &scene.snapshot.status;

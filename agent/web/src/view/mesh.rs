@@ -2,10 +2,10 @@
 
 use crate::snapshot::Snapshot;
 use ha_proto::control::{MeshStatus, MeshWay};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// Renders the folded section, which is hidden if no connectivity check has results.
-pub(super) fn meshes(snapshot: &Snapshot) -> Markup {
+pub(super) fn meshes(snapshot: &Snapshot) -> Html {
     let all = snapshot.status.meshes.iter();
     let meshes: Vec<_> = all.filter(|mesh| mesh.nodes.len() > 1).collect();
     let mut ways = meshes.iter().flat_map(|mesh| &mesh.ways);
@@ -18,7 +18,7 @@ pub(super) fn meshes(snapshot: &Snapshot) -> Markup {
     }
 }
 
-fn matrix(mesh: &MeshStatus) -> Markup {
+fn matrix(mesh: &MeshStatus) -> Html {
     let ports: Vec<String> = mesh.ports.iter().map(u32::to_string).collect();
     let name = format!("{}, port {}", mesh.name, ports.join(", "));
     html! {
@@ -38,7 +38,7 @@ fn matrix(mesh: &MeshStatus) -> Markup {
     }
 }
 
-fn way(way: Option<&MeshWay>) -> Markup {
+fn way(way: Option<&MeshWay>) -> Html {
     html! {
         @match way {
             None => {}

@@ -5,7 +5,7 @@ use super::{rebalance, schedule};
 use crate::form::encoded;
 use crate::manual::url_of;
 use ha_core::base::text::printable;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// How a `Timestamp` is displayed, with `0` for any digit.
 const TIMESTAMP: &[u8] = b"0000-00-00T00:00:00.000Z";
@@ -13,7 +13,7 @@ const TIMESTAMP: &[u8] = b"0000-00-00T00:00:00.000Z";
 /// Renders a message. Text between backticks becomes code, or a link if a page replaces that
 /// command. A cited page of the manual becomes a link too. The script converts the times to the
 /// browser's time zone.
-pub fn prose(message: &str) -> Markup {
+pub fn prose(message: &str) -> Html {
     let message = printable(message);
     let parts: Vec<&str> = message.split('`').collect();
     html! {
@@ -36,7 +36,7 @@ pub fn prose(message: &str) -> Markup {
 }
 
 /// Renders a message in plain words. Its `original` is folded away, if it differs.
-pub fn with_original(plain: &str, label: &str, original: &str) -> Markup {
+pub fn with_original(plain: &str, label: &str, original: &str) -> Html {
     html! {
         (prose(plain))
         @if plain != original { details.quiet { summary { (label) } (prose(original)) } }
@@ -82,7 +82,7 @@ fn page_for(command: &str) -> Option<(String, &'static str)> {
     Some((url.to_owned(), text))
 }
 
-fn with_citations(text: &str) -> Markup {
+fn with_citations(text: &str) -> Html {
     html! {
         @for word in text.split_inclusive([' ', '(']) {
             @let citation = word.trim_end_matches([' ', '.', ',', ';', ':', ')']);
@@ -95,7 +95,7 @@ fn with_citations(text: &str) -> Markup {
     }
 }
 
-fn with_times(mut text: &str) -> Markup {
+fn with_times(mut text: &str) -> Html {
     let fits =
         |(byte, wanted): (&u8, &u8)| byte == wanted || (*wanted == b'0' && byte.is_ascii_digit());
     let is_time = |bytes: &[u8]| bytes.iter().zip(TIMESTAMP).all(fits);

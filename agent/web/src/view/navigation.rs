@@ -2,7 +2,7 @@
 
 use super::editor;
 use ha_core::state::trust::Access::{self, Admin, Viewer};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// A page's path, its name, and the role that it needs.
 type Page = (&'static str, &'static str, Access);
@@ -37,7 +37,7 @@ fn contains(pages: &[Page], here: &str) -> bool {
     pages.iter().any(|(path, ..)| *path == here)
 }
 
-pub(super) fn tabs(here: &str) -> Markup {
+pub(super) fn tabs(here: &str) -> Html {
     html! {
         nav aria-label="Pages" {
             @for (name, pages) in TABS {
@@ -49,7 +49,7 @@ pub(super) fn tabs(here: &str) -> Markup {
 }
 
 /// Renders the pages of the current tab that `role` may open, unless the tab has only one.
-pub(super) fn pages(here: &str, role: Access) -> Markup {
+pub(super) fn pages(here: &str, role: Access) -> Html {
     let tab = TABS.iter().find(|(_, pages)| contains(pages, here));
     html! {
         @if let Some((name, pages)) = tab.filter(|(_, pages)| pages.len() > 1) {

@@ -5,10 +5,10 @@ use super::scene::Scene;
 use crate::form::encoded;
 use ha_core::state::trust::Access;
 use ha_proto::control::NodeStatus;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// Renders the nodes that a recovery left out, and the state of an upgrade.
-pub(super) fn notes(scene: &Scene<'_>) -> Markup {
+pub(super) fn notes(scene: &Scene<'_>) -> Html {
     let status = &scene.snapshot.status;
     html! {
         @for name in &status.awaited_nodes {
@@ -24,7 +24,7 @@ pub(super) fn role(node: &NodeStatus) -> String {
 }
 
 /// Only a node that is out of order can be replaced.
-pub(super) fn replace_button(scene: &Scene<'_>, name: &str, class: &str) -> Markup {
+pub(super) fn replace_button(scene: &Scene<'_>, name: &str, class: &str) -> Html {
     let verb = super::join::verb(&scene.snapshot.status, name);
     html! {
         @if scene.allows(Access::Admin) && scene.snapshot.status.lost_nodes().contains(&name) {
@@ -33,7 +33,7 @@ pub(super) fn replace_button(scene: &Scene<'_>, name: &str, class: &str) -> Mark
     }
 }
 
-pub(super) fn remove_button(scene: &Scene<'_>, name: &str, class: &str) -> Markup {
+pub(super) fn remove_button(scene: &Scene<'_>, name: &str, class: &str) -> Html {
     html! {
         @if scene.allows(Access::Admin) {
             a class={ "button danger " (class) } href={ "/nodes/" (encoded(name)) "/remove" } aria-label={ "Remove node " (name) } { "Remove node" }

@@ -10,7 +10,7 @@ use ha_admin_client::states::spread_to_offer;
 use ha_core::base::text::printable;
 use ha_core::base::units::count;
 use ha_proto::control::{MaintainReply, MaintainRequest, MaintainStart, StatusReply};
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::collections::BTreeSet;
 
 /// The page that shows the progress of a request.
@@ -29,7 +29,7 @@ pub fn progress(
     action: Action,
     reply: &MaintainReply,
     status: &StatusReply,
-) -> Markup {
+) -> Html {
     let progress = reply.progress.clone().unwrap_or_default();
     let phase = Phase::of(&progress);
     let target = &reply.target;

@@ -10,7 +10,7 @@ use crate::manual::{topics, url_of};
 use ha_core::control::availability::port_of_subject;
 use ha_core::control::conditions::ConditionKind::{self, *};
 use ha_proto::control::{NodeOffers, Problem, StatusReply};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// The start of an older problem is shown with its date.
 const RECENT_MS: u64 = 12 * 3_600_000;
@@ -22,7 +22,7 @@ pub(super) fn card(
     problem: &Problem,
     now_ms: u64,
     is_admin: bool,
-) -> Markup {
+) -> Html {
     let (tone, severity, label) = match problem.severity.as_str() {
         "crit" => (Tone::Bad, "critical", "Critical"),
         "notice" => (Tone::Planned, "notice", "Notice"),
@@ -58,7 +58,7 @@ pub(super) fn card(
 }
 
 /// Renders `Since 02:14, for 12m 5s`.
-fn since(at_ms: u64, now_ms: u64) -> Markup {
+fn since(at_ms: u64, now_ms: u64) -> Html {
     let is_recent = now_ms.saturating_sub(at_ms) < RECENT_MS;
     let start = if is_recent { clock(at_ms) } else { time(at_ms) };
     html! { p.since.quiet { "Since " (start) ", for " (age(at_ms, now_ms)) } }

@@ -7,13 +7,13 @@ use crate::form::encoded;
 use ha_admin_client::names::Names;
 use ha_core::base::units::span;
 use ha_proto::control::{Rebalancing, Spread, StatusReply};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 pub fn url(backend: &str) -> String {
     format!("/rebalance?backend={}", encoded(backend))
 }
 
-pub fn plan(frame: Frame<'_>, status: &StatusReply, fields: Fields<'_>) -> Markup {
+pub fn plan(frame: Frame<'_>, status: &StatusReply, fields: Fields<'_>) -> Html {
     let is_running = status.spreads.iter().any(Spread::is_running);
     let can_start = status.spreads.iter().any(Spread::can_improve);
     let has_form = (is_running || can_start)
@@ -48,7 +48,7 @@ pub fn plan(frame: Frame<'_>, status: &StatusReply, fields: Fields<'_>) -> Marku
     page(frame, main)
 }
 
-fn table(status: &StatusReply, spread: &Spread) -> Markup {
+fn table(status: &StatusReply, spread: &Spread) -> Html {
     let names = Names::of(status);
     let named = names.in_spread(spread);
     // The other summaries begin with a name, which keeps its case.
@@ -74,7 +74,7 @@ fn table(status: &StatusReply, spread: &Spread) -> Markup {
     }
 }
 
-fn remaining(status: &StatusReply, latest: &Rebalancing) -> Markup {
+fn remaining(status: &StatusReply, latest: &Rebalancing) -> Html {
     html! {
         @if !latest.remaining.is_empty() {
             p {

@@ -9,7 +9,7 @@ use ha_admin_client::redundancy::Fallback;
 use ha_admin_client::states::enforced_usability;
 use ha_core::base::units::count;
 use ha_proto::control::{ServerStatus, StatusReply};
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::collections::BTreeSet;
 use tonic::{Code, Status};
 
@@ -19,7 +19,7 @@ pub fn confirm(
     name: &str,
     id: &str,
     refused: Option<&Status>,
-) -> Markup {
+) -> Html {
     let (own, rest): (Vec<&ServerStatus>, Vec<&ServerStatus>) =
         status.servers.iter().partition(|s| s.node == name);
     let backends = BTreeSet::from_iter(own.iter().map(|s| s.backend.as_str()));
@@ -59,7 +59,7 @@ pub fn confirm(
     page(frame, main)
 }
 
-fn obstacle(status: &StatusReply, name: &str, remaining: usize) -> Option<Markup> {
+fn obstacle(status: &StatusReply, name: &str, remaining: usize) -> Option<Html> {
     if remaining == 0 {
         Some(
             html! { (name) " is the only node, so it cannot be removed. To retire the cluster, uninstall the agent." },
@@ -98,7 +98,7 @@ fn quorum(remaining: usize) -> String {
     }
 }
 
-pub fn removed(frame: Frame<'_>, name: &str, is_this_node: bool) -> Markup {
+pub fn removed(frame: Frame<'_>, name: &str, is_this_node: bool) -> Html {
     let main = html! {
         div.ask {
             h1 { (frame.title) }

@@ -8,7 +8,7 @@ use ha_admin_client::states::restarts_of;
 use ha_core::base::text::printable;
 use ha_core::base::units::count;
 use ha_proto::control::{FailedService, IncidentStatus, NodeOffers, Offer, Problem, StatusReply};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// The name of a restart in the forms and URLs of `/change`.
 pub const WORD: &str = "restart";
@@ -33,7 +33,7 @@ fn is_running(run: &IncidentStatus) -> bool {
 }
 
 /// `offers` is empty for a user who cannot restart anything at present.
-pub(super) fn buttons(status: &StatusReply, offers: &[NodeOffers], problem: &Problem) -> Markup {
+pub(super) fn buttons(status: &StatusReply, offers: &[NodeOffers], problem: &Problem) -> Html {
     let names_node = problem.failed_services.len() > 1;
     html! {
         @for failed in &problem.failed_services {
@@ -49,7 +49,7 @@ fn buttons_of_node(
     offers: &[Offer],
     failed: &FailedService,
     names_node: bool,
-) -> Markup {
+) -> Html {
     let node = &failed.node;
     let mut shown = Vec::from_iter(restarts_of(offers, failed));
     let is_known = !shown.is_empty();
@@ -122,7 +122,7 @@ fn open_jobs(status: &StatusReply, node: &str) -> String {
     }
 }
 
-pub fn result(frame: Frame<'_>, status: &StatusReply, number: u64) -> Markup {
+pub fn result(frame: Frame<'_>, status: &StatusReply, number: u64) -> Html {
     let run = status
         .incidents
         .iter()
@@ -140,7 +140,7 @@ pub fn result(frame: Frame<'_>, status: &StatusReply, number: u64) -> Markup {
     page(frame, main)
 }
 
-fn outcome(status: &StatusReply, run: &IncidentStatus) -> Markup {
+fn outcome(status: &StatusReply, run: &IncidentStatus) -> Html {
     let node = &run.name;
     let (state, advice) = match run.state.as_str() {
         _ if is_running(run) => (

@@ -8,7 +8,7 @@ use ha_core::state::trust::Access;
 use ha_proto::AdminMode;
 use ha_proto::Machine;
 use ha_proto::control::{NodeStatus, ServerStatus, StatusReply};
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::cell::RefCell;
 
 /// The cluster as one user sees it.
@@ -28,10 +28,10 @@ impl<'a> Scene<'a> {
     }
 
     /// Marks the element `id` as a fragment that a live update can replace alone.
-    pub(super) fn part(&self, id: &str, element: Markup) -> Markup {
+    pub(super) fn part(&self, id: &str, element: Html) -> Html {
         self.parts
             .borrow_mut()
-            .push((id.to_owned(), element.0.clone()));
+            .push((id.to_owned(), element.clone().into_string()));
         element
     }
 
@@ -46,7 +46,7 @@ impl<'a> Scene<'a> {
     }
 
     /// Renders the warning of a page whose data cannot be confirmed. It is hidden with quorum.
-    pub(super) fn quorum_note(&self) -> Markup {
+    pub(super) fn quorum_note(&self) -> Html {
         let (why, is_stale) = (&self.snapshot.status.cut_off, self.snapshot.is_stale());
         self.part(
             "quorum",
@@ -60,7 +60,7 @@ impl<'a> Scene<'a> {
     }
 }
 
-pub fn node_link(name: &str) -> Markup {
+pub fn node_link(name: &str) -> Html {
     html! { a href={ "/nodes/" (encoded(name)) } { (name) } }
 }
 
@@ -82,7 +82,7 @@ pub fn server_url(server: &ServerStatus) -> String {
 }
 
 /// Links to `BACKEND/SERVER`, which may no longer exist.
-pub fn server_link(status: &StatusReply, path: &str) -> Markup {
+pub fn server_link(status: &StatusReply, path: &str) -> Html {
     let Some((backend, server)) = path.split_once('/') else {
         return html! { (path) };
     };
@@ -105,7 +105,7 @@ pub fn change_url(action: &str, target: &str) -> String {
 }
 
 /// Renders Return for a node that is out of service, and Patch unless it is in maintenance.
-pub fn node_buttons(node: &NodeStatus, class: &str) -> Markup {
+pub fn node_buttons(node: &NodeStatus, class: &str) -> Html {
     html! {
         @if node.admin() != AdminMode::Ready { (button("Return", "return", &node.name, class)) }
         @if node.admin() != AdminMode::Maintenance { (button("Patch", "patch", &node.name, class)) }
@@ -114,7 +114,7 @@ pub fn node_buttons(node: &NodeStatus, class: &str) -> Markup {
 
 /// Renders Return for a server that a user took out, and Patch unless its machine is being emptied.
 /// A server that is out alone returns alone.
-pub fn server_buttons(status: &StatusReply, server: &ServerStatus, class: &str) -> Markup {
+pub fn server_buttons(status: &StatusReply, server: &ServerStatus, class: &str) -> Html {
     let path = server.path();
     let is_whole = is_machine_out(status, server);
     html! {
@@ -139,7 +139,7 @@ fn is_machine_out(status: &StatusReply, server: &ServerStatus) -> bool {
         && Machine::find(status, &server.path()).is_some_and(|machine| machine.is_out())
 }
 
-pub fn button(label: &str, action: &str, target: &str, class: &str) -> Markup {
+pub fn button(label: &str, action: &str, target: &str, class: &str) -> Html {
     html! {
         a class={ "button " (class) } href=(change_url(action, target)) aria-label={ (label) " " (target) } { (label) }
     }

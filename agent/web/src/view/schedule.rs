@@ -8,7 +8,7 @@ use ha_admin_client::names::Names;
 use ha_admin_client::schedule::{cancel_target, overlap_warning, windows_of};
 use ha_core::base::text::printable;
 use ha_proto::control::{MaintainReply, PlannedMaintenance, StatusReply};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 const DURATIONS: [(&str, &str); 10] = [
     ("30m", "30 minutes"),
@@ -35,7 +35,7 @@ pub fn url(machine: &str) -> String {
 }
 
 /// The next window, for the machine's row on Services.
-pub(super) fn summary(status: &StatusReply, machine: &str) -> Markup {
+pub(super) fn summary(status: &StatusReply, machine: &str) -> Html {
     let windows = windows_of(status, machine);
     html! {
         @if let [next, later @ ..] = &windows[..] {
@@ -51,7 +51,7 @@ pub(super) fn summary(status: &StatusReply, machine: &str) -> Markup {
     }
 }
 
-fn period(window: &PlannedMaintenance) -> Markup {
+fn period(window: &PlannedMaintenance) -> Html {
     html! { "from " (time(window.from_ms)) " until " (time(window.until_ms)) }
 }
 
@@ -62,7 +62,7 @@ pub fn form(
     preview: &MaintainReply,
     fields: Fields<'_>,
     id: &str,
-) -> Markup {
+) -> Html {
     let machine = preview.target.as_str();
     let can_change = frame
         .visitor

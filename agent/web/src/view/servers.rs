@@ -11,10 +11,10 @@ use ha_core::state::trust::Access;
 use ha_proto::AdminMode;
 use ha_proto::control::ServerStatus;
 use ha_proto::open_sessions;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// Renders the server's state as a link to its page. `caption` may be empty.
-pub fn entry(scene: &Scene<'_>, server: &ServerStatus, caption: &str) -> Markup {
+pub fn entry(scene: &Scene<'_>, server: &ServerStatus, caption: &str) -> Html {
     let snapshot = scene.snapshot;
     let status = &snapshot.status;
     let (state, reason) = of_server(snapshot, server);

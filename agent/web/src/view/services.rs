@@ -13,7 +13,7 @@ use ha_core::base::units::count;
 use ha_core::state::trust::Access;
 use ha_proto::control::{Endurance, FrontendStatus, ServerStatus, StatusReply, VirtualIpStatus};
 use ha_proto::open_sessions;
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What the cards show of each backend. It is collected once, so that the cost of a card does not
@@ -40,7 +40,7 @@ impl<'a> BackendIndex<'a> {
     }
 }
 
-pub fn services(scene: &Scene<'_>) -> Markup {
+pub fn services(scene: &Scene<'_>) -> Html {
     let status = &scene.snapshot.status;
     let index = BackendIndex::of(status);
     let heading = html! {
@@ -97,11 +97,11 @@ fn other_backends(status: &StatusReply) -> BTreeSet<&str> {
     all.filter(|name| !shown.contains(name)).collect()
 }
 
-fn card(scene: &Scene<'_>, id: &str, content: Markup) -> Markup {
+fn card(scene: &Scene<'_>, id: &str, content: Html) -> Html {
     scene.part(id, html! { article.service id=(id) { (content) } })
 }
 
-fn service(scene: &Scene<'_>, index: &BackendIndex<'_>, frontend: &FrontendStatus) -> Markup {
+fn service(scene: &Scene<'_>, index: &BackendIndex<'_>, frontend: &FrontendStatus) -> Html {
     let (status, name) = (&scene.snapshot.status, &frontend.name);
     let vips = status.virtual_ips.iter().filter(|vip| uses(frontend, vip));
     let content = html! {
@@ -127,7 +127,7 @@ fn service(scene: &Scene<'_>, index: &BackendIndex<'_>, frontend: &FrontendStatu
     card(scene, &format!("service-{name}"), content)
 }
 
-pub(super) fn floating_ip(scene: &Scene<'_>, vip: &VirtualIpStatus) -> Markup {
+pub(super) fn floating_ip(scene: &Scene<'_>, vip: &VirtualIpStatus) -> Html {
     let content = html! {
         header {
             h3 { (scene.snapshot.status.virtual_ip_name(&vip.name)) } (of_virtual_ips(&scene.snapshot.status)) span.tag { "floating IP" }
@@ -142,7 +142,7 @@ pub(super) fn floating_ip(scene: &Scene<'_>, vip: &VirtualIpStatus) -> Markup {
     card(scene, &format!("vip-{}", vip.name), content)
 }
 
-fn other_backend(scene: &Scene<'_>, index: &BackendIndex<'_>, name: &str) -> Markup {
+fn other_backend(scene: &Scene<'_>, index: &BackendIndex<'_>, name: &str) -> Html {
     let content = html! {
         header { h3 { (scene.snapshot.status.backend_name(name)) } span.tag { "backend without a service" } }
         (backend(scene, index, name))
@@ -150,7 +150,7 @@ fn other_backend(scene: &Scene<'_>, index: &BackendIndex<'_>, name: &str) -> Mar
     card(scene, &format!("backend-{name}"), content)
 }
 
-fn backend(scene: &Scene<'_>, index: &BackendIndex<'_>, name: &str) -> Markup {
+fn backend(scene: &Scene<'_>, index: &BackendIndex<'_>, name: &str) -> Html {
     let status = &scene.snapshot.status;
     let servers = index.servers.get(name);
     html! {
@@ -170,7 +170,7 @@ fn backend(scene: &Scene<'_>, index: &BackendIndex<'_>, name: &str) -> Markup {
 }
 
 /// How many nodes can fail before the virtual IP or a service's last server is lost.
-fn fault_tolerance(tolerance: &Endurance) -> Markup {
+fn fault_tolerance(tolerance: &Endurance) -> Html {
     html! {
         @if tolerance.deaths > 0 {
             strong { (count(tolerance.deaths.into(), "node")) } span.line { "can fail without an outage" }
@@ -183,7 +183,7 @@ fn fault_tolerance(tolerance: &Endurance) -> Markup {
     }
 }
 
-fn facts(snapshot: &Snapshot) -> Markup {
+fn facts(snapshot: &Snapshot) -> Html {
     let s = &snapshot.status;
     let unknown = html! { strong.quiet { "Unknown" } };
     html! {

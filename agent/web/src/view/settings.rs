@@ -9,7 +9,7 @@ use ha_core::model::directory::Directory;
 use ha_core::model::{BackupSchedule, OnQuorumLoss, OwnerProbe, TimingSettings};
 use ha_core::state::trust::Access;
 use ha_proto::control::{StatusReply, WebUiStatusReply};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 pub struct Policies {
     pub timing: TimingSettings,
@@ -26,7 +26,7 @@ pub fn settings(
     status: &StatusReply,
     policies: &Result<Policies, String>,
     web: &Result<WebUiStatusReply, String>,
-) -> Markup {
+) -> Html {
     let may_change = allows(frame, Access::Admin) && status.cut_off.is_empty();
     let change = |url: &str, what: &str| {
         html! {
@@ -100,7 +100,7 @@ pub fn settings(
     page(frame, main)
 }
 
-fn owner_probe(probe: Option<&OwnerProbe>) -> Markup {
+fn owner_probe(probe: Option<&OwnerProbe>) -> Html {
     html! {
         @if let Some(probe) = probe {
             @let allowed = Vec::from_iter(probe.allow.iter().map(ToString::to_string));
@@ -115,7 +115,7 @@ fn owner_probe(probe: Option<&OwnerProbe>) -> Markup {
     }
 }
 
-fn timing(settings: TimingSettings) -> Markup {
+fn timing(settings: TimingSettings) -> Html {
     html! {
         p { strong { (timing_label(settings.timing)) } }
         p.quiet {
@@ -125,7 +125,7 @@ fn timing(settings: TimingSettings) -> Markup {
     }
 }
 
-fn policy(policy: OnQuorumLoss) -> Markup {
+fn policy(policy: OnQuorumLoss) -> Html {
     html! {
         p { strong { (policy_label(policy)) " without quorum" } }
         p.quiet { @match policy {

@@ -3,13 +3,13 @@
 use super::fields::{Fields, hidden};
 use super::{Frame, page};
 use crate::host::{Host, WebUser};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// The one text for every refusal of a domain account, so that it reveals nothing about the account.
 pub const DIRECTORY_REFUSAL: &str = "Wrong user name or password, or this account may not sign in. After three failures, a domain account must wait about 30 minutes. An admin can find the reason in the audit log.";
 
 /// `next` is the page to return to. An empty `note` is left out.
-pub fn form(fields: Fields<'_>, next: &str, note: &str, host: &dyn Host) -> Markup {
+pub fn form(fields: Fields<'_>, next: &str, note: &str, host: &dyn Host) -> Html {
     let has_directory = host.directory_domain().is_some();
     let name = fields.values.get("name");
     let main = html! {
@@ -49,14 +49,14 @@ pub fn form(fields: Fields<'_>, next: &str, note: &str, host: &dyn Host) -> Mark
 }
 
 /// Renders the fields `password` and `repeat`.
-pub fn new_password(fields: Fields<'_>, label: &str) -> Markup {
+pub fn new_password(fields: Fields<'_>, label: &str) -> Html {
     html! {
         (fields.password("password", label, "At least 12 characters.", "new-password"))
         (fields.password("repeat", "Repeat the password", "", "new-password"))
     }
 }
 
-pub fn account(frame: Frame<'_>, user: &WebUser, fields: Fields<'_>) -> Markup {
+pub fn account(frame: Frame<'_>, user: &WebUser, fields: Fields<'_>) -> Html {
     let main = html! {
         h1 { (frame.title) }
         p.lead { "You are signed in as " strong { (user.name) } ", with the " (user.access.word()) " role." }

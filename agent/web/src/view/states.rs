@@ -5,7 +5,7 @@ use ha_admin_client::states::{self, Label, last_known};
 use ha_core::base::units::span;
 use ha_core::model::check::HealthReason;
 use ha_proto::control::{FrontendStatus, NodeStatus, ServerStatus, StatusReply};
-use maud::{Markup, Render, html};
+use maud::{Output, ToHtml, html};
 
 pub use ha_admin_client::states::{Tone, backends, countdown, is_node_lost};
 
@@ -15,9 +15,9 @@ pub struct State(pub Tone, pub &'static str);
 
 const UNKNOWN: State = State(Tone::Unknown, "Unknown");
 
-impl Render for State {
-    fn render(&self) -> Markup {
-        html! { span class={ "badge " (self.0.class()) } { (self.1) } }
+impl ToHtml for State {
+    fn append_html_to(&self, output: &mut Output) {
+        output.push(html! { span class={ "badge " (self.0.class()) } { (self.1) } });
     }
 }
 

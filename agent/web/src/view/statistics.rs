@@ -7,9 +7,9 @@ use super::machines::machines;
 use super::scene::Scene;
 use super::services::floating_ip;
 use super::table::{Filter, tables};
-use maud::{Markup, html};
+use maud::{Html, html};
 
-pub fn statistics(scene: &Scene<'_>, filter: &Filter, graphs: &Graphs) -> Markup {
+pub fn statistics(scene: &Scene<'_>, filter: &Filter, graphs: &Graphs) -> Html {
     let status = &scene.snapshot.status;
     if status.failover_only && status.servers.is_empty() {
         return html! {
@@ -41,14 +41,15 @@ pub fn statistics(scene: &Scene<'_>, filter: &Filter, graphs: &Graphs) -> Markup
         // The graphs cover the whole cluster, so they would mislead above filtered rows.
         @if !filter.is_haproxy_view && filter.is_empty() { (scene.part("graphs", graphs.render())) }
         (options(filter))
-        @let tables = render(scene, filter);
-        @if tables.0.is_empty() { p.card.empty { "No service or server was found." } } @else { (tables) }
+        @let tables = render(scene, filter).into_string();
+        @if tables.is_empty() { p.card.empty { "No service or server was found." } }
+        (Html::from_already_escaped(tables))
         @if filter.is_haproxy_view { (legend()) }
         @else if status.has_direct_frontend() { p.quiet { "Direct connections count only as open sessions." } }
     }
 }
 
-fn views(filter: &Filter) -> Markup {
+fn views(filter: &Filter) -> Html {
     let query = |is_haproxy_view| {
         Filter {
             is_haproxy_view,
@@ -63,7 +64,7 @@ fn views(filter: &Filter) -> Markup {
     }
 }
 
-fn options(filter: &Filter) -> Markup {
+fn options(filter: &Filter) -> Html {
     let other = Filter {
         up: !filter.up,
         ..filter.clone()
@@ -80,7 +81,7 @@ fn options(filter: &Filter) -> Markup {
     }
 }
 
-fn legend() -> Markup {
+fn legend() -> Html {
     const COLOURS: [(&str, &str); 12] = [
         ("up", "active UP"),
         ("going_down", "active UP, going down"),

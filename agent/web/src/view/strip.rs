@@ -7,18 +7,18 @@ use ha_admin_client::availability::{PeriodKind, availability_percent, length_ms,
 use ha_config::month::Day;
 use ha_core::base::units::measured;
 use ha_proto::control::{OutagesReply, ServiceOutages};
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::collections::{BTreeMap, BTreeSet};
 
-pub fn of_service(snapshot: &Snapshot, name: &str) -> Markup {
+pub fn of_service(snapshot: &Snapshot, name: &str) -> Html {
     strip(snapshot, name, false)
 }
 
-pub fn of_floating_ip(snapshot: &Snapshot, name: &str) -> Markup {
+pub fn of_floating_ip(snapshot: &Snapshot, name: &str) -> Html {
     strip(snapshot, name, true)
 }
 
-fn strip(snapshot: &Snapshot, name: &str, is_floating_ip: bool) -> Markup {
+fn strip(snapshot: &Snapshot, name: &str, is_floating_ip: bool) -> Html {
     let reply = &snapshot.outages;
     let mut recorded = reply.services.iter().filter(|s| s.since_ms < s.until_ms);
     let Some(history) = recorded.rfind(|s| s.service == name && s.is_floating_ip == is_floating_ip)
@@ -50,7 +50,7 @@ fn strip(snapshot: &Snapshot, name: &str, is_floating_ip: bool) -> Markup {
 }
 
 /// States the last outage, and any unknown period after it.
-fn summary(reply: &OutagesReply, history: &ServiceOutages) -> Markup {
+fn summary(reply: &OutagesReply, history: &ServiceOutages) -> Html {
     let unknown = history
         .periods
         .last()
@@ -102,7 +102,7 @@ pub const fn tone(kind: PeriodKind) -> &'static str {
 }
 
 /// Draws a segment for each day, then `axis`, and a legend if any day lost time.
-pub fn bar(history: &ServiceOutages, days: &[Day], axis: &Markup) -> Markup {
+pub fn bar(history: &ServiceOutages, days: &[Day], axis: &Html) -> Html {
     let segments = Vec::from_iter(days.iter().map(|day| Segment::of(history, day)));
     let kinds = BTreeSet::from_iter(segments.iter().filter_map(Segment::kind));
     let affected = segments.iter().filter_map(Segment::kind).count();
@@ -254,9 +254,17 @@ mod tests {
             is_ongoing: true,
             ..second(0)
         });
-        assert!(summary(&reply, &history).0.contains(">Down for"));
+        assert!(
+            summary(&reply, &history)
+                .into_string()
+                .contains(">Down for")
+        );
         reply.may_be_old = "no quorum".into();
-        assert!(summary(&reply, &history).0.contains(">Probably down for"));
+        assert!(
+            summary(&reply, &history)
+                .into_string()
+                .contains(">Probably down for")
+        );
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use super::states::{State, Tone};
 use super::verdict::summary;
 use ha_proto::control::StatusReply;
-use maud::{Markup, Render, html};
+use maud::{Output, ToHtml, html};
 
 /// Renders as a link to the first page. The default stands in until the script has fetched the
 /// status, so that a form loads without waiting for the cluster.
@@ -24,12 +24,12 @@ impl Summary {
     }
 }
 
-impl Render for Summary {
-    fn render(&self) -> Markup {
+impl ToHtml for Summary {
+    fn append_html_to(&self, output: &mut Output) {
         let State(tone, words) = self.0.unwrap_or(State(Tone::Unknown, "Status"));
-        html! {
+        output.push(html! {
             a id=(Summary::ID) class={ "badge " (tone.class()) } href="/" title="Cluster status" aria-live="polite"
                 data-tone=[self.0.map(|state| state.0.class())] { (words) }
-        }
+        });
     }
 }

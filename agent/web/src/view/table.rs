@@ -8,7 +8,7 @@ use ha_core::base::units::{bytes, span};
 use ha_proto::control::{BackendStats, Stats};
 use ha_proto::open_sessions;
 use ha_proto::{ServerMode, ServerState};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// The column groups and their columns.
 const COLUMNS: [(&str, &[&str]); 8] = [
@@ -98,7 +98,7 @@ enum Kind {
 }
 
 /// Renders a table for each frontend and backend, in configuration order.
-pub fn tables(scene: &Scene<'_>, filter: &Filter) -> Markup {
+pub fn tables(scene: &Scene<'_>, filter: &Filter) -> Html {
     let snapshot = scene.snapshot;
     let row = |kind, proxy: &str, s: &Stats| {
         scene.part(&row_id(kind, proxy, s), cells(snapshot, kind, proxy, s))
@@ -137,7 +137,7 @@ fn row_id(kind: Kind, proxy: &str, s: &Stats) -> String {
     }
 }
 
-fn proxy(name: &str, rows: Markup) -> Markup {
+fn proxy(name: &str, rows: Html) -> Html {
     html! {
         section {
             h2 { (name) }
@@ -165,7 +165,7 @@ fn proxy(name: &str, rows: Markup) -> Markup {
     }
 }
 
-fn cells(snapshot: &Snapshot, kind: Kind, proxy: &str, s: &Stats) -> Markup {
+fn cells(snapshot: &Snapshot, kind: Kind, proxy: &str, s: &Stats) -> Html {
     let (front, server) = (kind == Kind::Frontend, kind == Kind::Server);
     let class = match kind {
         _ if snapshot.is_stale() => "stale",
@@ -236,7 +236,7 @@ fn cells(snapshot: &Snapshot, kind: Kind, proxy: &str, s: &Stats) -> Markup {
     }
 }
 
-fn state(snapshot: &Snapshot, kind: Kind, s: &Stats) -> Markup {
+fn state(snapshot: &Snapshot, kind: Kind, s: &Stats) -> Html {
     let arrow = match class_of(&s.status, false, 1) {
         "going_up" => " ↑",
         "going_down" if s.state().is_changing() => " ↓",
@@ -265,7 +265,7 @@ fn role<'a>(snapshot: &'a Snapshot, backend: &str, server: &str) -> Option<&'a s
 }
 
 /// Renders a numeric cell.
-fn number_cell(count: Option<u64>, class: &str, title: Option<&str>) -> Markup {
+fn number_cell(count: Option<u64>, class: &str, title: Option<&str>) -> Html {
     let class = Some(class).filter(|class| !class.is_empty());
     html! { td class=[class] title=[title] { @if let Some(count) = count { (grouped(count)) } } }
 }

@@ -2,9 +2,9 @@
 
 use super::edit::sentence;
 use super::{Frame, page};
-use maud::{Markup, html};
+use maud::{Html, html};
 
-pub fn tiles(frame: Frame<'_>) -> Markup {
+pub fn tiles(frame: Frame<'_>) -> Html {
     let main = html! {
         h1 { (frame.title) }
         p.lead { "Choose the application. Its template sets the ports, the health check and the sticky sessions." }

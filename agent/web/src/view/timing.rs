@@ -11,7 +11,7 @@ use ha_core::control::conditions::ConditionKind;
 use ha_core::model::{OnQuorumLoss, TimingSettings};
 use ha_core::state::trust::Access;
 use ha_proto::control::{Condition, StatusReply, TimingProgress};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 pub const URL: &str = "/settings/timing";
 
@@ -40,7 +40,7 @@ pub fn guide(
     guide: &Result<Guide, String>,
     form_id: &str,
     failure: Option<&str>,
-) -> Markup {
+) -> Html {
     let is_complete = guide.as_ref().is_ok_and(|g| g.stage() == Stage::Complete);
     let main = html! {
         form.ask method="post" action=(URL) {
@@ -94,7 +94,7 @@ impl Guide {
         conditions.find(|c| c.kind == ConditionKind::StopPending.word())
     }
 
-    fn result(&self) -> Markup {
+    fn result(&self) -> Html {
         html! {
             p.note.good { "All nodes use this timing. No step remains." }
             p { "Timing: " (described(self.running)) }
@@ -102,10 +102,10 @@ impl Guide {
         }
     }
 
-    fn steps(&self, may_change: bool) -> Markup {
+    fn steps(&self, may_change: bool) -> Html {
         let current = self.stage();
         let is_planned = self.planned.is_some();
-        let step = |stage: Stage, title: &str, instructions: Markup| {
+        let step = |stage: Stage, title: &str, instructions: Html| {
             html! {
                 li.done[stage < current].current[stage == current] {
                     strong { (title) }
@@ -154,14 +154,14 @@ impl Guide {
     }
 }
 
-fn described(settings: TimingSettings) -> Markup {
+fn described(settings: TimingSettings) -> Html {
     html! {
         strong { (timing_label(settings.timing)) }
         ", with a failover timeout of " (format_duration(settings.failover_timeout))
     }
 }
 
-fn remaining(progress: &TimingProgress, owner: &str) -> Markup {
+fn remaining(progress: &TimingProgress, owner: &str) -> Html {
     let mut restarts = Vec::from_iter(&progress.to_restart);
     restarts.sort_by_key(|name| name.as_str() == owner);
     html! {
@@ -208,8 +208,11 @@ mod tests {
                 on_quorum_loss: OnQuorumLoss::Stop,
             };
             assert_eq!(guide.stage(), stage);
-            assert_eq!(guide.steps(true).0.contains("class=\"go\""), has_button);
-            assert!(!guide.steps(false).0.contains("<button"));
+            assert_eq!(
+                guide.steps(true).into_string().contains("class=\"go\""),
+                has_button
+            );
+            assert!(!guide.steps(false).into_string().contains("<button"));
         }
     }
 }

@@ -5,9 +5,9 @@ use super::{Frame, page, time};
 use crate::form::encoded;
 use ha_core::base::text::printable;
 use ha_proto::control::TokenInfo;
-use maud::{Markup, html};
+use maud::{Html, html};
 
-pub(super) fn unused(tokens: &[TokenInfo]) -> Markup {
+pub(super) fn unused(tokens: &[TokenInfo]) -> Html {
     let open = Vec::from_iter(tokens.iter().filter(|token| token.state == "open"));
     html! {
         section #tokens hidden[open.is_empty()] { @if !open.is_empty() {
@@ -32,7 +32,7 @@ pub(super) fn unused(tokens: &[TokenInfo]) -> Markup {
     }
 }
 
-pub fn confirm(frame: Frame<'_>, token_id: &str, form_id: &str) -> Markup {
+pub fn confirm(frame: Frame<'_>, token_id: &str, form_id: &str) -> Html {
     let main = html! {
         form.ask method="post" {
             h1 { (frame.title) }

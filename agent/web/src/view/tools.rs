@@ -8,7 +8,7 @@ use crate::host::Host;
 use ha_admin_client::drill::StoredReport;
 use ha_config_edit::interval_label;
 use ha_core::state::trust::Access;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// `backup` has the errors of the backup form. `policies` is `None` if they cannot be read.
 pub fn tools(
@@ -17,8 +17,8 @@ pub fn tools(
     backup: Fields<'_>,
     policies: Option<&Policies>,
     drills: &[StoredReport],
-) -> Markup {
-    let requires = |role: Access, controls: Markup| {
+) -> Html {
+    let requires = |role: Access, controls: Html| {
         html! {
             @if frame.visitor.is_none_or(|user| user.access < role) {
                 p.quiet { "This needs the " (role.word()) " role." }
@@ -72,7 +72,7 @@ pub fn tools(
     page(frame, main)
 }
 
-fn schedule(frame: Frame<'_>, host: &dyn Host, policies: Option<&Policies>) -> Markup {
+fn schedule(frame: Frame<'_>, host: &dyn Host, policies: Option<&Policies>) -> Html {
     html! {
         h3 { "Scheduled backups" }
         p #backups {
@@ -88,6 +88,6 @@ fn schedule(frame: Frame<'_>, host: &dyn Host, policies: Option<&Policies>) -> M
     }
 }
 
-pub fn script() -> Markup {
+pub fn script() -> Html {
     html! { script src="/tools.js" defer {} }
 }

@@ -5,7 +5,7 @@ use super::sign_in::new_password;
 use super::{Frame, page, prose, time};
 use crate::form::encoded;
 use ha_proto::control::{UserInfo, UsersReply};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// What an admin can do with a user.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -59,7 +59,7 @@ impl Job {
     }
 }
 
-pub fn list(frame: Frame<'_>, reply: &UsersReply, done: Option<Job>) -> Markup {
+pub fn list(frame: Frame<'_>, reply: &UsersReply, done: Option<Job>) -> Html {
     let main = html! {
         div.head {
             h1 { "Users" }
@@ -86,7 +86,7 @@ pub fn list(frame: Frame<'_>, reply: &UsersReply, done: Option<Job>) -> Markup {
     page(frame, main)
 }
 
-fn row(user: &UserInfo, is_own: bool) -> Markup {
+fn row(user: &UserInfo, is_own: bool) -> Html {
     let button = |job: Job| {
         html! {
             a.button.small.danger[job == Job::Remove] href={ "/users/" (job.word()) "?name=" (encoded(&user.name)) } {
@@ -111,7 +111,7 @@ fn row(user: &UserInfo, is_own: bool) -> Markup {
 }
 
 /// `id` is the idempotency key.
-pub fn form(frame: Frame<'_>, job: Job, fields: Fields<'_>, id: &str) -> Markup {
+pub fn form(frame: Frame<'_>, job: Job, fields: Fields<'_>, id: &str) -> Html {
     let name = fields.values.get("name");
     let main = html! {
         h1 { (frame.title) @if job != Job::Add { ": " (name) } }
@@ -145,7 +145,7 @@ pub fn form(frame: Frame<'_>, job: Job, fields: Fields<'_>, id: &str) -> Markup 
     page(frame, main)
 }
 
-fn permissions(fields: Fields<'_>) -> Markup {
+fn permissions(fields: Fields<'_>) -> Html {
     let roles = [
         ("viewer", "Viewer"),
         ("operator", "Operator"),

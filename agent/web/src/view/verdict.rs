@@ -6,7 +6,7 @@ use crate::health::Health;
 use ha_admin_client::verdict::{has_failed_service, headline, may_be_electing};
 use ha_proto::control::{NodeOffers, Problem, StatusReply};
 use ha_proto::{Service, Verdict};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// The number of problems that are visible without a click.
 const SHOWN_MAX: usize = 3;
@@ -25,7 +25,7 @@ pub fn summary(status: &StatusReply, now_ms: u64) -> (Tone, &'static str) {
     }
 }
 
-pub fn verdict(status: &StatusReply, offers: &[NodeOffers], now_ms: u64, is_admin: bool) -> Markup {
+pub fn verdict(status: &StatusReply, offers: &[NodeOffers], now_ms: u64, is_admin: bool) -> Html {
     let service = Verdict::without_conditions(status).service;
     let title = headline(status, now_ms);
     let is_electing = service == Service::CutOff && may_be_electing(status, now_ms);
@@ -50,7 +50,7 @@ pub fn verdict(status: &StatusReply, offers: &[NodeOffers], now_ms: u64, is_admi
 }
 
 /// Says which services still work. On a phone, the cards push everything else off the screen.
-fn service_states(status: &StatusReply) -> Markup {
+fn service_states(status: &StatusReply) -> Html {
     let mut states = Vec::from_iter(
         status
             .frontends

@@ -8,7 +8,7 @@ use super::RequestContext;
 use super::info::{self, Process};
 use super::rows::Row;
 use super::target::{self, Statistics};
-use maud::{DOCTYPE, Markup, PreEscaped, html};
+use maud::{DOCTYPE, Html, html};
 
 /// The refresh interval, in seconds.
 pub(super) const REFRESH_S: u32 = 10;
@@ -88,7 +88,7 @@ pub(super) fn page(
     page.into_string()
 }
 
-fn general(p: &Process) -> Markup {
+fn general(p: &Process) -> Html {
     html! {
         p {
             b { "pid = " } " " (p.pid) " (process #1, nbproc = 1, nbthread = " (p.threads) ")" br; "\n"
@@ -115,14 +115,14 @@ fn bit_rate(bits: u64) -> String {
     format!("{}.{:03} {unit}", bits / of, bits % of * 1000 / of)
 }
 
-fn legend() -> Markup {
+fn legend() -> Html {
     html! {
         ul.legend { @for (class, words) in LEGEND { li { span class=(class) {} " " (words) } "\n" } }
-        (PreEscaped("Note: \"NOLB\"/\"DRAIN\" = UP with load-balancing disabled."))
+        (Html::from_already_escaped_const("Note: \"NOLB\"/\"DRAIN\" = UP with load-balancing disabled."))
     }
 }
 
-fn options(request: &Statistics) -> Markup {
+fn options(request: &Statistics) -> Html {
     let word = |is: bool, word: &'static str| if is { word } else { "" };
     let (up, still) = (request.selection.up, request.no_refresh);
     let (hides, stands) = (word(up, ";up"), word(still, ";norefresh"));
@@ -155,7 +155,7 @@ fn options(request: &Statistics) -> Markup {
     }
 }
 
-fn outcome(request: &Statistics) -> Markup {
+fn outcome(request: &Statistics) -> Html {
     let code = request.outcome.as_deref().unwrap_or("");
     let found = OUTCOMES.iter().find(|(known, ..)| *known == code);
     html! { @if let Some((_, class, words)) = found { p class={ "outcome " (class) } { (words) } "\n" } }

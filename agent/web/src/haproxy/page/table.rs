@@ -3,7 +3,7 @@
 use super::super::checks::description;
 use super::super::rows::{Kind, Row};
 use ha_proto::ServerMode;
-use maud::{Markup, PreEscaped, html};
+use maud::{Html, html};
 
 /// The actions of the admin form.
 const ACTIONS: &[(&str, &str)] = &[
@@ -31,7 +31,7 @@ const GROUPS: &[(u32, &str)] = &[
 const HEADINGS: &str = "Cur Max Limit Cur Max Limit Cur Max Limit Total LbTot Last In Out Req Resp Req Conn Resp Retr Redis Status LastChk Wght Act Bck Chk Dwn Dwntme Thrtle";
 
 /// Renders all tables. With a CSRF `token`, each backend gets an admin form.
-pub(super) fn proxies(rows: &[Row<'_>], token: Option<&str>) -> Markup {
+pub(super) fn proxies(rows: &[Row<'_>], token: Option<&str>) -> Html {
     html! {
         @for proxy in rows.chunk_by(|a, b| a.iid == b.iid && a.proxy == b.proxy) {
             @let first = &proxy[0];
@@ -44,7 +44,7 @@ pub(super) fn proxies(rows: &[Row<'_>], token: Option<&str>) -> Markup {
     }
 }
 
-fn table(name: &str, rows: &[Row<'_>], has_form: bool) -> Markup {
+fn table(name: &str, rows: &[Row<'_>], has_form: bool) -> Html {
     html! {
         table.tbl {
             caption { a class="px" id=(name) href={ "#" (name) } { (name) } } "\n"
@@ -68,25 +68,25 @@ fn table(name: &str, rows: &[Row<'_>], has_form: bool) -> Markup {
 }
 
 /// The cell with a row's name and its anchor.
-fn name(row: &Row<'_>, shown: &str, about: &str) -> Markup {
+fn name(row: &Row<'_>, shown: &str, about: &str) -> Html {
     let anchor = format!("{}/{shown}", row.proxy);
     html! { td.ac { a class="lfsb" id=(anchor) href={ "#" (anchor) } { (tip(html! { (shown) }, &[about])) } } }
 }
 
 /// Content with a tooltip.
-fn tip(shown: Markup, lines: &[&str]) -> Markup {
+fn tip(shown: Html, lines: &[&str]) -> Html {
     html! { u { (shown) span.tips { @for (n, line) in lines.iter().enumerate() { @if n > 0 { br; } (line) } } } }
 }
 
 /// A number in groups of three digits. CSS separates the groups, so a copy has only digits.
-fn number(n: u64) -> Markup {
+fn number(n: u64) -> Html {
     let digits = n.to_string();
     let mut groups = digits.as_bytes().rchunks(3).map(String::from_utf8_lossy);
     let last = groups.next().unwrap_or_default();
     html! { @for group in groups.rev() { span.rls { (group) } } (last) }
 }
 
-fn numbers(all: &[u64]) -> Markup {
+fn numbers(all: &[u64]) -> Html {
     html! { @for n in all { td { (number(*n)) } } }
 }
 
@@ -105,7 +105,7 @@ fn human(seconds: u64) -> String {
 }
 
 /// The current and the highest number of sessions, and their limit.
-fn sessions(r: &Row<'_>) -> Markup {
+fn sessions(r: &Row<'_>) -> Html {
     html! {
         @if r.sessions_unknown { td { (ha_proto::open_sessions(r.sessions, true)) } }
         @else { (numbers(&[r.sessions.into()])) }
@@ -115,11 +115,11 @@ fn sessions(r: &Row<'_>) -> Markup {
 }
 
 /// A limit, or `-` if there is none.
-fn limit(n: u32) -> Markup {
+fn limit(n: u32) -> Html {
     html! { td { @if n == 0 { "-" } @else { (number(n.into())) } } }
 }
 
-fn frontend(r: &Row<'_>) -> Markup {
+fn frontend(r: &Row<'_>) -> Html {
     let about = format!(
         "cap: frontend, mode: {}, id: {}, {}",
         r.mode, r.iid, r.address
@@ -145,7 +145,7 @@ fn frontend(r: &Row<'_>) -> Markup {
 }
 
 /// The cells that servers and backends share, up to the status.
-fn traffic(r: &Row<'_>) -> Markup {
+fn traffic(r: &Row<'_>) -> Html {
     let totals: [&str; 5] = [
         &format!("Cum. sessions: {}", r.sessions_total),
         "Max / Avg over last 1024 success. conn.",
@@ -173,7 +173,7 @@ fn traffic(r: &Row<'_>) -> Markup {
     }
 }
 
-fn server(r: &Row<'_>, has_form: bool) -> Markup {
+fn server(r: &Row<'_>, has_form: bool) -> Html {
     let state = r.state();
     html! {
         tr class=(class(r)) {
@@ -183,7 +183,7 @@ fn server(r: &Row<'_>, has_form: bool) -> Markup {
             td.ac {
                 @if state.mode == ServerMode::Unchecked { i { "no check" } } @else {
                     (human(r.changed_s)) " " (r.status)
-                    @if state.is_changing() { (PreEscaped(if state.is_down() { " &uarr;" } else { " &darr;" })) }
+                    @if state.is_changing() { (Html::from_already_escaped_const(if state.is_down() { " &uarr;" } else { " &darr;" })) }
                 }
             }
             td.ac { @if r.is_checking() && !r.check_status.is_empty() { (last_check(r)) } }
@@ -196,7 +196,7 @@ fn server(r: &Row<'_>, has_form: bool) -> Markup {
     }
 }
 
-fn last_check(r: &Row<'_>) -> Markup {
+fn last_check(r: &Row<'_>) -> Html {
     let meaning = description(&r.check_status);
     let more = match r.check_text.as_str() {
         "" => meaning.to_owned(),
@@ -206,7 +206,7 @@ fn last_check(r: &Row<'_>) -> Markup {
     tip(found, &[&more])
 }
 
-fn backend(r: &Row<'_>, has_form: bool) -> Markup {
+fn backend(r: &Row<'_>, has_form: bool) -> Html {
     html! {
         tr.backend {
             @if has_form { td {} }
@@ -238,7 +238,7 @@ fn class(r: &Row<'_>) -> String {
     format!("{role}_{how}")
 }
 
-fn actions(iid: u32, token: &str) -> Markup {
+fn actions(iid: u32, token: &str) -> Html {
     html! {
         p {
             label {

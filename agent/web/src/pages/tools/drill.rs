@@ -21,7 +21,7 @@ use ha_core::control::conditions::ConditionKind;
 use ha_core::control::drill::Fault;
 use ha_proto::control::{Condition, DrillReportsRequest, DrillSurveyRequest, StatusReply};
 use http::StatusCode;
-use maud::Markup;
+use maud::Html;
 use std::time::Duration;
 use tokio::time::timeout;
 use tonic::Status;
@@ -112,7 +112,7 @@ pub async fn start(request: &PageRequest<'_>) -> Result<HttpResponse, Status> {
     })
 }
 
-async fn begin(request: &PageRequest<'_>, id: &str) -> Result<Markup, String> {
+async fn begin(request: &PageRequest<'_>, id: &str) -> Result<Html, String> {
     if !id.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         return Err("the form has an invalid ID: review the plan again".to_owned());
     }
@@ -223,7 +223,7 @@ async fn renew(agent: &mut Agent, lock: &str) -> Result<(), String> {
 
 /// Sends blanks until `work` is done. A connection to a former VIP owner just falls silent, so this
 /// is how the script tells it from a slow step.
-fn with_heartbeat(work: impl Future<Output = Markup>) -> impl Stream<Item = Bytes> {
+fn with_heartbeat(work: impl Future<Output = Html>) -> impl Stream<Item = Bytes> {
     stream::unfold(Some(Box::pin(work)), |work| async move {
         let mut work = work?;
         Some(match timeout(HEARTBEAT, &mut work).await {
