@@ -250,7 +250,7 @@ fn failures(looks: &mut Looks, site: &mut Site) {
     }
 }
 
-/// A session that sends enough to count as a job. A drain resets one that has been idle for 2 s.
+/// A session that sends enough to count as a job. A drain resets a session after 2 s without data.
 struct Kept(TcpStream);
 
 impl Kept {
