@@ -6,7 +6,7 @@
 
 use libc::{MAP_ANONYMOUS, MAP_FAILED, MAP_PRIVATE, MREMAP_MAYMOVE, PROT_READ, PROT_WRITE};
 use mimalloc::MiMalloc;
-use mimalloc::sys::{mi_option_purge_delay, mi_option_set};
+use mimalloc::sys::{mi_option_arena_purge_immediate_size, mi_option_set};
 use std::alloc::{GlobalAlloc, Layout};
 use std::ptr::null_mut;
 
@@ -14,14 +14,17 @@ use std::ptr::null_mut;
 const SMALL_MAX: usize = 80 << 10;
 /// Every mapping has at least this alignment.
 const PAGE_MIN: usize = 4096;
+/// The size of mimalloc's smallest pages, which hold the blocks of up to about 8 KiB.
+const SMALL_PAGE_KIB: libc::c_long = 64;
 
 pub struct Allocator;
 
-/// Makes mimalloc return each empty page to the kernel at once. With its default delay, it reuses
-/// such pages while they are resident, and a few live blocks then keep a whole page in memory.
+/// Makes mimalloc return its larger pages to the kernel as soon as they are empty. With its default
+/// delay, it reuses them while they are resident, and a few live blocks then keep a whole page in
+/// memory. Small pages keep the delay, because each batch of HTTP requests empties and refills some.
 pub fn release_empty_pages() {
     // SAFETY: the call only stores a number, and no other thread exists yet.
-    unsafe { mi_option_set(mi_option_purge_delay, 0) };
+    unsafe { mi_option_set(mi_option_arena_purge_immediate_size, SMALL_PAGE_KIB + 1) };
 }
 
 const fn is_mapped(layout: Layout) -> bool {
@@ -111,6 +114,29 @@ mod tests {
             block.shrink_to(to);
             assert!(block == contents[..from.min(to)], "{from} to {to}");
         }
+    }
+
+    fn page_faults_of_this_thread() -> libc::c_long {
+        // SAFETY: zeros are a valid `rusage`, and the call writes only to it.
+        unsafe {
+            let mut usage: libc::rusage = std::mem::zeroed();
+            assert_eq!(libc::getrusage(libc::RUSAGE_THREAD, &raw mut usage), 0);
+            usage.ru_minflt
+        }
+    }
+
+    #[test]
+    fn batches_of_small_blocks_reuse_their_memory() {
+        const BATCHES: libc::c_long = 1000;
+        ha_os::process::disable_huge_pages();
+        release_empty_pages();
+        let before = page_faults_of_this_thread();
+        for _ in 0..BATCHES {
+            // Together, these blocks touch 64 of the kernel's pages.
+            drop(std::hint::black_box(vec![vec![1u8; 1024]; 256]));
+        }
+        let faults = page_faults_of_this_thread() - before;
+        assert!(faults < 4 * BATCHES, "{faults} page faults");
     }
 
     #[test]
