@@ -14,7 +14,7 @@ use std::ptr::null_mut;
 const SMALL_MAX: usize = 80 << 10;
 /// Every mapping has at least this alignment.
 const PAGE_MIN: usize = 4096;
-/// The size of mimalloc's smallest pages, which hold the blocks of up to about 8 KiB.
+/// The size of mimalloc's smallest pages, which hold the blocks of up to 10 KiB.
 const SMALL_PAGE_KIB: libc::c_long = 64;
 
 pub struct Allocator;
