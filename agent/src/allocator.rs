@@ -23,7 +23,8 @@ pub struct Allocator;
 /// delay, it reuses them while they are resident, and a few live blocks then keep a whole page in
 /// memory. Small pages keep the delay, because each batch of HTTP requests empties and refills some.
 pub fn release_empty_pages() {
-    // SAFETY: the call only stores a number, and no other thread exists yet.
+    // mimalloc purges a range at once if it has at least this size.
+    // SAFETY: the call only stores a number, and does so atomically.
     unsafe { mi_option_set(mi_option_arena_purge_immediate_size, SMALL_PAGE_KIB + 1) };
 }
 
