@@ -95,6 +95,8 @@ pub(crate) enum Completion {
     Complete(Agreement, Option<Duration>),
     /// It has the addresses of one, but not its sequence numbers.
     Mismatch,
+    /// The same for a silenced handshake: the peer has taken the SYN-ACK of another node.
+    Superseded,
     Unknown,
 }
 
@@ -191,7 +193,11 @@ impl Handshakes {
             };
             return Completion::Complete(agreement, None);
         }
-        known.map_or(Completion::Unknown, |_| Completion::Mismatch)
+        match known {
+            None => Completion::Unknown,
+            Some(known) if known.is_silent => Completion::Superseded,
+            Some(_) => Completion::Mismatch,
+        }
     }
 
     pub(crate) fn reset(&mut self, key: Key, seq: u32) {

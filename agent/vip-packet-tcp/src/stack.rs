@@ -107,6 +107,11 @@ impl Stack {
             (_, Some(ack)) => match table.handshakes.complete(key, seq, number(ack), now) {
                 Completion::Unknown => {}
                 Completion::Mismatch => _ = environment.invalid.fetch_add(1, Relaxed),
+                // A reset would end the other node's connection.
+                Completion::Superseded => {
+                    table.handshakes.remove(key);
+                    return None;
+                }
                 Completion::Complete(..)
                     if !has_room || table.backlog.len() >= registry.max_backlog =>
                 {
@@ -171,6 +176,27 @@ impl Stack {
         }
     }
 
+    /// Whether the sequence numbers of a packet fit a connection or a handshake of this stack.
+    /// Another node may have one with the same addresses and ports.
+    pub fn recognises(&self, packet: &[u8]) -> bool {
+        let Ok(Some((key, segment))) = catch_unwind(|| segment::parse(packet)) else {
+            return false;
+        };
+        if let Some(shared) = self.find(key) {
+            return shared.inspect(|flow| flow.recognises(&segment));
+        }
+        let Some(ack) = segment.ack_number.map(number) else {
+            return false;
+        };
+        let seq = number(segment.seq_number);
+        let now = (self.registry().environment.clock)();
+        let handshakes = &lock(&self.registry().table).handshakes;
+        matches!(
+            handshakes.complete(key, seq, ack, now),
+            Completion::Complete(..)
+        )
+    }
+
     /// The way to the peer of a connection or a handshake, if the stack has one.
     pub fn hop_of(&self, local: SocketAddrV4, peer: SocketAddrV4) -> Option<Hop> {
         let key = Key { local, peer };
@@ -192,7 +218,8 @@ impl Stack {
         keys.map(|key| (key.local, key.peer)).collect()
     }
 
-    /// Repeats no SYN-ACK of the present handshakes. Their peers can still complete them.
+    /// Repeats no SYN-ACK of the present handshakes, and resets no peer that has connected to another
+    /// node instead. The peers can still complete them.
     pub fn silence_handshakes(&self) {
         lock(&self.registry().table).handshakes.silence();
     }

@@ -95,6 +95,11 @@ impl Machine {
         ]
     }
 
+    /// The MAC address as `ip` and `nft` write it.
+    pub fn mac_text(&self) -> String {
+        self.mac().map(|byte| format!("{byte:02x}")).join(":")
+    }
+
     pub fn namespace(&self) -> &str {
         &self.namespace
     }
@@ -261,7 +266,7 @@ impl Machine {
     }
 
     fn setup(&self) -> String {
-        let mac = self.mac().map(|byte| format!("{byte:02x}")).join(":");
+        let mac = self.mac_text();
         let ip6 = self.ip6();
         // The link comes first. The kernel adds the subnet route of an earlier IPv6 address with an
         // atomic allocation, and ignores a failure.

@@ -33,7 +33,7 @@ fn a_cache_is_reported_beforehand_and_no_survivor_claims() {
         cluster.kill_process(2);
         let vip = cluster.plan.vip();
         let owner = cluster.topology().node(1);
-        let mac = owner.mac().map(|byte| format!("{byte:02x}")).join(":");
+        let mac = owner.mac_text();
         let script = format!(
             "link set {} type bridge_slave neigh_suppress on\nneighbour replace {vip} lladdr {mac} dev br0\n",
             owner.port()

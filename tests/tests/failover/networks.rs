@@ -77,11 +77,7 @@ fn a_router_that_ignores_gratuitous_arp_follows_the_vip(mode: Mode, family: Fami
     let next = cluster.other_than(owner);
     cluster.make_owner(next, SOON);
     // A client's packet would make the new owner look up the router, which teaches it too.
-    let mac = cluster
-        .machine(next)
-        .mac()
-        .map(|byte| format!("{byte:02x}"))
-        .join(":");
+    let mac = cluster.machine(next).mac_text();
     wait::until("the router to learn the new owner", SOON, || {
         let entry = router.sh(&format!("ip neighbour show {}", cluster.plan.vip()));
         entry.contains(&mac).then_some(()).ok_or(entry)

@@ -80,7 +80,7 @@ fn assert_hidden(cluster: &Cluster, owner: &Machine, balancer: &Machine, device:
             format!("ip6 saddr {vip} icmpv6 type {{ nd-neighbor-solicit, nd-neighbor-advert }}")
         }
     };
-    let owners_mac = mac_of(owner);
+    let owners_mac = owner.mac_text();
     device.sh(&format!(
         "nft 'add table netdev seen
         add chain netdev seen frames {{ type filter hook ingress device eth0 priority 0; }}
@@ -101,7 +101,7 @@ fn assert_hidden(cluster: &Cluster, owner: &Machine, balancer: &Machine, device:
     assert!(
         device
             .sh(&format!("ip neigh show {vip}"))
-            .contains(&mac_of(balancer))
+            .contains(&balancer.mac_text())
     );
 
     // The packets now arrive as a balancer forwards them, and the owner must resolve the device.
@@ -134,8 +134,4 @@ fn wait_for_service(cluster: &Cluster, device: &Machine) {
             .connect(cluster.address(), PATIENCE)
             .map_err(|error| error.to_string())
     });
-}
-
-fn mac_of(machine: &Machine) -> String {
-    machine.mac().map(|byte| format!("{byte:02x}")).join(":")
 }

@@ -130,6 +130,60 @@ fn a_freeze_in_a_handshake_cuts_no_job_in_packet_mode() {
     assert_timing!(Stability, result.is_ok(), "{result:?}");
 }
 
+#[test]
+#[ignore = "end-to-end test: use tests/run"]
+fn a_thawed_owner_resets_no_job_of_the_next_one_in_packet_mode() {
+    require_root!();
+    freeze_after_lost_syn_acks("packet");
+}
+
+#[test]
+#[ignore = "end-to-end test: use tests/run"]
+fn a_thawed_owner_resets_no_job_of_the_next_one_in_kernel_mode() {
+    require_root!();
+    freeze_after_lost_syn_acks("kernel");
+}
+
+/// The owner freezes after its SYN-ACKs were lost, and the next owner answers the repeated SYNs. When
+/// the former owner thaws, one of those jobs has ended, and the other still lacks its last ACK.
+fn freeze_after_lost_syn_acks(vip: &'static str) {
+    let cluster = start(3, vip);
+    let owner = settle(&cluster);
+    let topology = cluster.topology();
+    let client = topology.client(1);
+    let mac = topology.node(owner).mac_text();
+    client.sh(&format!(
+        "nft 'add table ip lossy; \
+        add chain ip lossy input {{ type filter hook input priority 0; }}; \
+        add chain ip lossy output {{ type filter hook output priority 0; }}; \
+        add rule ip lossy input ether saddr {mac} ip daddr 10.78.1.1 tcp flags syn counter drop; \
+        add rule ip lossy input ether saddr {mac} ip daddr 10.78.1.2 tcp flags syn counter drop; \
+        add rule ip lossy output ip saddr 10.78.1.2 tcp flags == ack drop'"
+    ));
+    let observer = cluster.observe();
+    let _asking = topology.keep_asking(cluster.plan.vip());
+    // A node without connections would not log that it has heard the next owner.
+    let earlier = Job::start(&cluster, [10, 78, 1, 3]);
+    let [ended, unfinished] =
+        [1, 2].map(|host| Job::start_after(&cluster, [10, 78, 1, host], Duration::ZERO));
+    wait::until("the loss of both SYN-ACKs", BOUND, || {
+        let rules = client.sh("nft list table ip lossy");
+        let has_dropped = !rules.contains("packets 0 ");
+        has_dropped.then_some(()).ok_or(rules)
+    });
+    topology.freeze(&[owner], Duration::from_secs(6));
+    wait::until("the former owner's list", BOUND, || {
+        let log = cluster.agent_log(owner);
+        let has_listed = log.contains("finishing the paused connections");
+        has_listed.then_some(()).ok_or(log)
+    });
+    client.sh("nft delete table ip lossy");
+    let jobs = [earlier, ended, unfinished];
+    let cut = Vec::from_iter(jobs.into_iter().filter_map(|job| job.finish().err()));
+    observer.finish().assert_no_overlap(cluster.plan.vip());
+    assert_timing!(Stability, cut.is_empty(), "{cut:?}");
+}
+
 fn start(nodes: u8, vip: &'static str) -> Cluster {
     let mut plan = vendor_plan(Timing::Wan);
     plan.nodes = nodes;

@@ -27,28 +27,20 @@ impl Flow {
         if self.ended {
             return;
         }
-        let Self { agreement, .. } = *self;
-        let start = (agreement.incoming).position(number(segment.seq_number), self.received);
+        let start = self.start_of(segment);
         let expected = self.received + i64::from(self.received_fin());
-        // A window probe or a FIN may lie one beyond the buffer.
-        let limit = self.read + self.receive_size as i64 + 1;
         if segment.control == TcpControl::Rst {
             // RFC 5961: a peer that really has lost the connection answers the ACK with an exact
             // reset. After its FIN, a peer may use the number of that FIN.
             if start == expected || start == self.received {
                 self.abort(ErrorKind::ConnectionReset, false);
             } else {
-                self.ack_due |= (expected..=limit).contains(&start);
+                self.ack_due |= (expected..=self.limit()).contains(&start);
                 self.environment.invalid.fetch_add(1, Relaxed);
             }
             return;
         }
-        let ack = segment.ack_number.map(number);
-        let ack = ack.map(|ack| agreement.outgoing.position(ack, self.acked));
-        let acks = self.acked - LARGEST as i64..=self.sent_with_fin();
-        let starts = self.received - self.receive_size as i64..=limit.max(self.edge + 1);
-        let valid = segment.control != TcpControl::Syn && starts.contains(&start);
-        let Some(ack) = ack.filter(|ack| valid && acks.contains(ack)) else {
+        let Some(ack) = self.valid_ack(segment) else {
             self.environment.invalid.fetch_add(1, Relaxed);
             return self.challenge();
         };
@@ -65,6 +57,38 @@ impl Flow {
             // This is a keepalive or window probe.
             self.challenge();
         }
+    }
+
+    /// Whether the segment has the sequence numbers of this connection, and not only its ports.
+    pub(crate) fn recognises(&self, segment: &TcpRepr<'_>) -> bool {
+        match segment.control {
+            TcpControl::Rst => self.has_valid_start(segment),
+            _ => self.valid_ack(segment).is_some(),
+        }
+    }
+
+    /// The position that the segment acknowledges, if both of its numbers are in range.
+    fn valid_ack(&self, segment: &TcpRepr<'_>) -> Option<i64> {
+        let ack = number(segment.ack_number?);
+        let ack = self.agreement.outgoing.position(ack, self.acked);
+        let acks = self.acked - LARGEST as i64..=self.sent_with_fin();
+        let is_valid = segment.control != TcpControl::Syn && self.has_valid_start(segment);
+        (is_valid && acks.contains(&ack)).then_some(ack)
+    }
+
+    fn has_valid_start(&self, segment: &TcpRepr<'_>) -> bool {
+        let starts = self.received - self.receive_size as i64..=self.limit().max(self.edge + 1);
+        starts.contains(&self.start_of(segment))
+    }
+
+    fn start_of(&self, segment: &TcpRepr<'_>) -> i64 {
+        let seq = number(segment.seq_number);
+        self.agreement.incoming.position(seq, self.received)
+    }
+
+    /// The last position that the peer may use. A window probe or a FIN may lie beyond the buffer.
+    const fn limit(&self) -> i64 {
+        self.read + self.receive_size as i64 + 1
     }
 
     /// Handles ICMP "fragmentation needed" for the segment that starts at `seq`.

@@ -109,6 +109,37 @@ fn a_silenced_handshake_repeats_no_syn_ack_and_can_still_be_completed() {
 }
 
 #[test]
+fn a_silenced_handshake_does_not_reset_the_connection_of_another_node() {
+    let mut network = Network::new();
+    let client = network.knock(0).unwrap();
+    let for_another_node = client.ack(0, 1 << 30, 256);
+    network.inject(&for_another_node);
+    assert_eq!(client.controls(&network), [Rst]);
+    network.stack.silence_handshakes();
+    network.inject(&for_another_node);
+    assert_eq!(client.controls(&network), []);
+    assert_eq!(network.stack.unfinished(), []);
+}
+
+#[test]
+fn sequence_numbers_tell_a_connection_from_another_with_the_same_ports() {
+    let mut network = Network::new();
+    let client = network.knock(0).unwrap();
+    let own = client.ack(0, 0, 256);
+    let others = [client.ack(0, 1 << 30, 256), client.ack(1 << 30, 0, 256)];
+    for stage in ["handshake", "connection"] {
+        assert!(network.stack.recognises(&own), "{stage}");
+        for other in &others {
+            assert!(!network.stack.recognises(other), "{stage}");
+        }
+        network.inject(&own);
+    }
+    assert!(network.stack.recognises(&client.data(Rst, 0, 0, 1 << 30)));
+    assert!(!network.stack.recognises(&client.data(Rst, 1 << 30, 0, 0)));
+    assert!(!Network::new().stack.recognises(&own));
+}
+
+#[test]
 fn limits_and_closed_ports_refuse_with_a_reset() {
     let mut network = Network::with(|s| (s.max_connections, s.backlog) = (2, 1));
     let (first, second) = (network.knock(0).unwrap(), network.knock(1).unwrap());

@@ -16,19 +16,12 @@ const CHECKSUM: std::ops::Range<usize> = 16..18;
 /// The connections of former owners.
 #[derive(Debug, Default)]
 pub(crate) struct PassedTable {
-    macs: BTreeMap<ClientConnection, Mac>,
-    /// Those whose client has used its port again. The new connection belongs to this node.
-    reopened: BTreeSet<ClientConnection>,
+    pub(crate) macs: BTreeMap<ClientConnection, Mac>,
     /// Those that were tickled while resets are withheld.
     pub(crate) tickled: BTreeSet<ClientConnection>,
 }
 
 impl PassedTable {
-    pub(crate) fn set(&mut self, macs: BTreeMap<ClientConnection, Mac>) {
-        self.reopened.retain(|c| macs.get(c) == self.macs.get(c));
-        self.macs = macs;
-    }
-
     pub(crate) fn is_tickled(&self, packet: &[u8]) -> bool {
         read(packet).is_some_and(|(vip, client, _)| {
             self.tickled
@@ -36,21 +29,15 @@ impl PassedTable {
         })
     }
 
-    /// The former owner that has the connection of this TCP packet, if any.
-    pub(crate) fn former_owner(&mut self, packet: &[u8]) -> Option<Mac> {
+    /// The former owner that lists the ports of this TCP packet. A SYN always belongs to this node.
+    pub(crate) fn former_owner(&self, packet: &[u8]) -> Option<Mac> {
         if self.macs.is_empty() {
             return None;
         }
         let (vip, client, flags) = read(packet)?;
-        let connection = ClientConnection {
-            vip: vip.into(),
-            client: client.into(),
-        };
+        let connection = ClientConnection::new(vip.into(), client.into());
         let mac = *self.macs.get(&connection)?;
-        if flags & SYN != 0 {
-            self.reopened.insert(connection);
-        }
-        (!self.reopened.contains(&connection)).then_some(mac)
+        (flags & SYN == 0).then_some(mac)
     }
 }
 
@@ -135,18 +122,14 @@ mod tests {
     }
 
     #[test]
-    fn a_syn_takes_the_ports_from_the_former_owner_although_it_still_lists_them() {
+    fn a_syn_is_not_passed_on_although_a_former_owner_lists_its_ports() {
         let [ack, syn] = [ACK, SYN].map(|flags| tcp_frame(1, 0, flags).split_off(ETHERNET));
         let (vip, client, _) = read(&ack).unwrap();
-        let list = |mac| BTreeMap::from([(ClientConnection::new(vip.into(), client.into()), mac)]);
+        let connection = ClientConnection::new(vip.into(), client.into());
         let mut table = PassedTable::default();
-        table.set(list([2; 6]));
+        table.macs.insert(connection, [2; 6]);
         assert_eq!(table.former_owner(&ack), Some([2; 6]));
         assert_eq!(table.former_owner(&syn), None);
-        table.set(list([2; 6]));
-        assert_eq!(table.former_owner(&ack), None);
-        table.set(list([4; 6]));
-        assert_eq!(table.former_owner(&ack), Some([4; 6]));
     }
 
     #[test]

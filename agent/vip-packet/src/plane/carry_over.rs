@@ -29,7 +29,7 @@ impl Plane {
 
     pub(crate) fn pass_on(&self, connections: BTreeMap<ClientConnection, Mac>) {
         let (mut feed, now) = self.feed();
-        feed.passed.set(connections);
+        feed.passed.macs = connections;
         if !self.withholds_resets(now) {
             feed.passed.tickled.clear();
         }
@@ -48,7 +48,7 @@ impl Plane {
     /// Returns whether the TCP packet needs no further handling.
     pub(super) fn carry(
         &self,
-        passed: &mut PassedTable,
+        passed: &PassedTable,
         adapter: u16,
         packet: &[u8],
         is_syn: bool,
@@ -64,7 +64,10 @@ impl Plane {
             }
             return true;
         }
-        if let Some(mac) = passed.former_owner(packet) {
+        // A client may have repeated its SYN to this node, or used its port again.
+        if let Some(mac) = passed.former_owner(packet)
+            && !self.stack.recognises(packet)
+        {
             self.egress.with_link(adapter, |link| {
                 for packet in passing::packets(packet, link.own.mtu).unwrap_or_default() {
                     link.queue_packet(mac, &packet, &self.egress.totals);

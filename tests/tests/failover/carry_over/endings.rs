@@ -83,11 +83,7 @@ fn restart_after_prompt_exit(cluster: &mut Cluster) {
 fn late_syns_make_the_former_owner_reset(cluster: &Cluster) {
     cluster.make_owner(1, BOUND);
     let stale = [2, 3, 4].map(|number| cluster.topology().client(number));
-    let mac = cluster
-        .machine(1)
-        .mac()
-        .map(|byte| format!("{byte:02x}"))
-        .join(":");
+    let mac = cluster.machine(1).mac_text();
     for client in stale {
         client.sh(&format!(
             "ip neighbour replace {VIP4} lladdr {mac} dev eth0 nud permanent"

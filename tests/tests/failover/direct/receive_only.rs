@@ -58,11 +58,7 @@ fn a_server_gets_clients_only_when_it_is_set_up_correctly(family: Family) {
 /// Since the conflict, other machines may map the VIP to the external server. The owner's next
 /// announcement corrects them, so the owner must live until then.
 fn wait_for_corrected_neighbours(cluster: &Cluster) {
-    let octets = cluster
-        .machine(EXTERNAL)
-        .mac()
-        .map(|octet| format!("{octet:02x}"));
-    let external = octets.join(":");
+    let external = cluster.machine(EXTERNAL).mac_text();
     let show = format!("ip neighbour show to {}", cluster.plan.vip());
     let topology = cluster.topology();
     for machine in topology.nodes().iter().chain(topology.clients()) {
