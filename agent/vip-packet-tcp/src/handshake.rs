@@ -95,7 +95,7 @@ pub(crate) enum Completion {
     Complete(Agreement, Option<Duration>),
     /// It has the addresses of one, but not its sequence numbers.
     Mismatch,
-    /// The same for a silenced handshake: the peer has taken the SYN-ACK of another node.
+    /// The same for a silenced handshake: the peer may have taken the SYN-ACK of another node.
     Superseded,
     Unknown,
 }
@@ -133,6 +133,7 @@ impl Handshakes {
             && known.agreement.incoming.0 == incoming.0
         {
             (known.answered, known.hop) = (None, hop);
+            known.is_silent = false;
             return known.agreement.answer(hop, wire);
         }
         self.remove(key);
@@ -200,11 +201,10 @@ impl Handshakes {
         }
     }
 
-    pub(crate) fn reset(&mut self, key: Key, seq: u32) {
+    /// Whether a reset with this sequence number ends a handshake.
+    pub(crate) fn is_reset_by(&self, key: Key, seq: u32) -> bool {
         let known = self.half_open.get(&key);
-        if known.is_some_and(|known| known.agreement.incoming.0 == seq) {
-            self.remove(key);
-        }
+        known.is_some_and(|known| known.agreement.incoming.0 == seq)
     }
 
     pub(crate) fn remove(&mut self, key: Key) {
@@ -213,11 +213,12 @@ impl Handshakes {
         }
     }
 
-    /// Drops the chosen handshakes. With a wire it resets them, as the peer may be connected.
+    /// Drops the chosen handshakes. With a wire it resets them, as the peer may be connected. The
+    /// peer of a silenced one may instead be about to repeat its SYN to another node.
     pub(crate) fn end(&mut self, chosen: impl Fn(&Key) -> bool, wire: Option<&dyn Wire>) {
         self.timers.retain(|(_, key)| !chosen(key));
         for (key, known) in self.half_open.extract_if(|key, _| chosen(key)) {
-            if let Some(wire) = wire {
+            if let Some(wire) = wire.filter(|_| !known.is_silent) {
                 let (seq, ack) = (known.agreement.outgoing.0, known.agreement.incoming.0);
                 let reset = key.segment(TcpControl::Rst, seq, Some(ack), 0);
                 wire.send(known.hop, &key.packet(&reset));

@@ -94,7 +94,10 @@ impl Stack {
         let mut table = lock(&registry.table);
         let has_room = table.connections.len() < environment.max_connections;
         match (segment.control, segment.ack_number) {
-            (TcpControl::Rst, _) => table.handshakes.reset(key, seq),
+            (TcpControl::Rst, _) if table.handshakes.is_reset_by(key, seq) => {
+                table.handshakes.remove(key);
+            }
+            (TcpControl::Rst, _) => {}
             _ if !listens => table.handshakes.remove(key),
             (TcpControl::Syn, None) if has_room => {
                 let wire = &*environment.wire;
@@ -108,10 +111,7 @@ impl Stack {
                 Completion::Unknown => {}
                 Completion::Mismatch => _ = environment.invalid.fetch_add(1, Relaxed),
                 // A reset would end the other node's connection.
-                Completion::Superseded => {
-                    table.handshakes.remove(key);
-                    return None;
-                }
+                Completion::Superseded => return None,
                 Completion::Complete(..)
                     if !has_room || table.backlog.len() >= registry.max_backlog =>
                 {
@@ -185,16 +185,17 @@ impl Stack {
         if let Some(shared) = self.find(key) {
             return shared.inspect(|flow| flow.recognises(&segment));
         }
-        let Some(ack) = segment.ack_number.map(number) else {
-            return false;
-        };
         let seq = number(segment.seq_number);
         let now = (self.registry().environment.clock)();
         let handshakes = &lock(&self.registry().table).handshakes;
-        matches!(
-            handshakes.complete(key, seq, ack, now),
-            Completion::Complete(..)
-        )
+        match (segment.control, segment.ack_number) {
+            (TcpControl::Rst, _) => handshakes.is_reset_by(key, seq),
+            (_, None) => false,
+            (_, Some(ack)) => {
+                let completion = handshakes.complete(key, seq, number(ack), now);
+                matches!(completion, Completion::Complete(..))
+            }
+        }
     }
 
     /// The way to the peer of a connection or a handshake, if the stack has one.
@@ -218,8 +219,8 @@ impl Stack {
         keys.map(|key| (key.local, key.peer)).collect()
     }
 
-    /// Repeats no SYN-ACK of the present handshakes, and resets no peer that has connected to another
-    /// node instead. The peers can still complete them.
+    /// Sends no further SYN-ACK and no reset for the present handshakes, unless a peer repeats its
+    /// SYN. The peers can still complete them.
     pub fn silence_handshakes(&self) {
         lock(&self.registry().table).handshakes.silence();
     }

@@ -116,6 +116,8 @@ impl Ownership {
         let mut release = lock(&self.release);
         if release.has_remainder() {
             release.fate = Some(SessionFate::Finish);
+            // The owner may answer the same SYN, and this node may then regain the VIPs.
+            self.plane.stack.silence_handshakes();
             self.finish_until(until);
             // The timers of paused connections are overdue.
             self.plane.egress.timer.ring();
@@ -133,8 +135,6 @@ impl Ownership {
 
     /// The caller holds the lock.
     fn finish_until(&self, until: Instant) {
-        // The owner may answer the same SYN, and this node may then regain the VIPs.
-        self.plane.stack.silence_handshakes();
         self.plane.egress.fence.finish_until(until);
         self.traffic.finish(until);
     }

@@ -154,8 +154,8 @@ pub trait CarryOverLink: Send + Sync + 'static {
     /// Drops unknown segments without a reset until `until`, or ends that. A connection that is
     /// [tickled](VirtualIps::tickle) meanwhile gets its reset.
     fn withhold_resets(&self, until: Option<Instant>);
-    /// Sets the connections whose segments go to a former owner while this node has the lease. A SYN
-    /// ends that for its ports. Blocks until packets follow the change.
+    /// Sets the connections whose segments go to a former owner while this node has the lease. A new
+    /// connection with the same ports stays on this node. Blocks until packets follow the change.
     fn pass_on(&self, connections: BTreeMap<ClientConnection, Mac>);
 }
 

@@ -171,17 +171,29 @@ fn freeze_after_lost_syn_acks(vip: &'static str) {
         let has_dropped = !rules.contains("packets 0 ");
         has_dropped.then_some(()).ok_or(rules)
     });
-    topology.freeze(&[owner], Duration::from_secs(6));
+    thread::scope(|threads| {
+        let freeze = threads.spawn(|| topology.freeze(&[owner], Duration::from_secs(6)));
+        wait::until("the next owner's SYN-ACK", BOUND, || {
+            let sockets = client.sh("ss -Htn state established src 10.78.1.2");
+            let is_connected = sockets.contains("10.78.1.2");
+            is_connected.then_some(()).ok_or(sockets)
+        });
+        assert_timing!(Coverage, !freeze.is_finished(), "the thaw came first");
+    });
     wait::until("the former owner's list", BOUND, || {
         let log = cluster.agent_log(owner);
         let has_listed = log.contains("finishing the paused connections");
         has_listed.then_some(()).ok_or(log)
     });
     client.sh("nft delete table ip lossy");
+    let healed = Instant::now();
     let jobs = [earlier, ended, unfinished];
     let cut = Vec::from_iter(jobs.into_iter().filter_map(|job| job.finish().err()));
+    let waited = healed.elapsed();
     observer.finish().assert_no_overlap(cluster.plan.vip());
     assert_timing!(Stability, cut.is_empty(), "{cut:?}");
+    // The next SYN-ACK is due within 4 s. The former owner lists the ports for 12 s or more.
+    assert_timing!(Latency, waited < Duration::from_secs(9), "{waited:?}");
 }
 
 fn start(nodes: u8, vip: &'static str) -> Cluster {

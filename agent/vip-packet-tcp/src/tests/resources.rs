@@ -118,7 +118,20 @@ fn a_silenced_handshake_does_not_reset_the_connection_of_another_node() {
     network.stack.silence_handshakes();
     network.inject(&for_another_node);
     assert_eq!(client.controls(&network), []);
-    assert_eq!(network.stack.unfinished(), []);
+    assert!(network.stack.recognises(&client.ack(0, 0, 256)));
+    network.stack.reset_all();
+    network.poll();
+    assert_eq!(client.controls(&network), []);
+}
+
+#[test]
+fn a_repeated_syn_ends_the_silence_of_its_handshake() {
+    let mut network = Network::new();
+    network.knock(0).unwrap();
+    network.stack.silence_handshakes();
+    let client = network.knock(0).unwrap();
+    network.wait(secs(2));
+    assert_eq!(client.controls(&network), [Syn]);
 }
 
 #[test]
@@ -126,16 +139,20 @@ fn sequence_numbers_tell_a_connection_from_another_with_the_same_ports() {
     let mut network = Network::new();
     let client = network.knock(0).unwrap();
     let own = client.ack(0, 0, 256);
-    let others = [client.ack(0, 1 << 30, 256), client.ack(1 << 30, 0, 256)];
+    let own_reset = client.data(Rst, 0, 0, 1 << 30);
+    let others = [
+        client.ack(0, 1 << 30, 256),
+        client.ack(1 << 30, 0, 256),
+        client.data(Rst, 1 << 30, 0, 0),
+    ];
     for stage in ["handshake", "connection"] {
         assert!(network.stack.recognises(&own), "{stage}");
+        assert!(network.stack.recognises(&own_reset), "{stage}");
         for other in &others {
             assert!(!network.stack.recognises(other), "{stage}");
         }
         network.inject(&own);
     }
-    assert!(network.stack.recognises(&client.data(Rst, 0, 0, 1 << 30)));
-    assert!(!network.stack.recognises(&client.data(Rst, 1 << 30, 0, 0)));
     assert!(!Network::new().stack.recognises(&own));
 }
 

@@ -55,11 +55,11 @@ impl Plane {
         mode: Mode,
         now: Duration,
     ) -> bool {
-        let known_hop =
-            || passing::read(packet).and_then(|(vip, client, _)| self.stack.hop_of(vip, client));
         if mode == Mode::Finishing {
             // The frame comes from the VIP owner, but the reply must go the client's own way.
-            if let Some(hop) = known_hop() {
+            if let Some((vip, client, _)) = passing::read(packet)
+                && let Some(hop) = self.stack.hop_of(vip, client)
+            {
                 self.stack.receive(hop, packet, true);
             }
             return true;
@@ -77,7 +77,7 @@ impl Plane {
         }
         self.withholds_resets(now.into())
             && !is_syn
-            && known_hop().is_none()
+            && !self.stack.recognises(packet)
             && !passed.is_tickled(packet)
     }
 }
