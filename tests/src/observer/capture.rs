@@ -58,6 +58,9 @@ impl Capture {
             tv_usec: 10_000,
         };
         capture.set(libc::SOL_SOCKET, libc::SO_RCVTIMEO, &brief)?;
+        // The socket has been receiving with the default buffer, which a short stall overfills. Those
+        // losses precede the observation.
+        capture.lost();
         Ok(capture)
     }
 
