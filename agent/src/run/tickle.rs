@@ -126,7 +126,9 @@ impl Tickler {
         // Sessions that have resumed after a pause are no orphans.
         self.scan(&mut period).await;
         let orphans = self.tickles.take_orphans();
-        schedule(&mut period, orphans.idle);
+        if !self.next_owner().awaits_handover(boot_now()) {
+            schedule(&mut period, orphans.idle);
+        }
         hold(&mut period, orphans.all);
         let clock = &self.cx.env.clock;
         let mut scan_due = clock.rest(period.connections.lasts_for());
@@ -251,7 +253,7 @@ fn schedule(period: &mut Period, mut orphans: Vec<ClientConnection>) {
     period.schedule.add(boot_now(), orphans);
 }
 
-/// Keeps orphans that may be jobs until no earlier owner is awaited.
+/// Keeps orphans that an earlier owner may still finish, until none is awaited.
 fn hold(period: &mut Period, mut orphans: Vec<ClientConnection>) {
     orphans.retain(|orphan| !period.connections.contains(orphan));
     period.schedule.hold(orphans);

@@ -3,6 +3,7 @@
 mod endings;
 mod frozen_owner;
 mod idle;
+mod long_list;
 mod pauses;
 mod plain_stop;
 mod random_faults;

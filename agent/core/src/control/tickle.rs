@@ -12,7 +12,8 @@
 //! owner, which may have restarted, and keeps them until that owner has tickled them.
 //!
 //! A silent owner may thaw and [finish its connections](super::carry_over). While the next owner awaits
-//! that, it tickles only the orphans that the last list showed as idle.
+//! that, it tickles only the orphans that the last list showed as idle. After a handover, it tickles
+//! none before it has the former owner's list.
 
 mod feed;
 mod schedule;

@@ -12,7 +12,7 @@ use ha_tests::{assert_timing, require_root, wait};
 use super::{assert_reset, connect};
 
 /// A banner makes a connection busy for 2 s, and the standbys then hear of the change.
-const IDLE_AFTER: Duration = Duration::from_secs(3);
+pub(super) const IDLE_AFTER: Duration = Duration::from_secs(3);
 /// The failover, and a tickle.
 const IDLE_RESET_WITHIN: Duration = Duration::from_secs(4);
 

@@ -18,6 +18,8 @@ struct Awaited {
     term: u64,
     heard_at: Instant,
     until: Instant,
+    /// Until when the list may follow a handover, after which the idle connections continue too.
+    handover_until: Instant,
     /// False while the node may still own the VIPs.
     is_due: bool,
     /// False for a node that is awaited only because this run has had no sign of it.
@@ -27,10 +29,13 @@ struct Awaited {
 impl AwaitedLists {
     /// Another node has sent a lease, or the beacon of an owner or a survivor.
     pub fn on_owner_heard(&mut self, now: Instant, node: NodeId) {
+        // The news of a handover can overtake the last lease or beacon before it.
+        let earlier = self.0.get(&node);
         let awaited = Awaited {
             term: 0,
             heard_at: now,
             until: now + SILENCE_MAX,
+            handover_until: earlier.map_or(Instant::ZERO, |earlier| earlier.handover_until),
             is_due: false,
             is_heard: true,
         };
@@ -43,6 +48,7 @@ impl AwaitedLists {
             term,
             heard_at: Instant::ZERO,
             until: now + LIST_WAIT,
+            handover_until: now + LIST_WAIT,
             is_due: true,
             is_heard: true,
         };
@@ -71,6 +77,7 @@ impl AwaitedLists {
                 term: 0,
                 heard_at: Instant::ZERO,
                 until,
+                handover_until: Instant::ZERO,
                 is_due: false,
                 is_heard: false,
             });
@@ -107,6 +114,12 @@ impl AwaitedLists {
     pub fn until(&self) -> Option<Instant> {
         let due = self.0.values().filter(|awaited| awaited.is_due);
         due.map(|awaited| awaited.until).max()
+    }
+
+    /// Whether the list of a node that has just handed over is missing. No client may be tickled then,
+    /// because a tickled connection gets its reset.
+    pub fn awaits_handover(&self, now: Instant) -> bool {
+        self.0.values().any(|awaited| now < awaited.handover_until)
     }
 
     /// Keeps only the waits that are over.

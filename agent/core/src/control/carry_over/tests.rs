@@ -383,6 +383,24 @@ fn a_silent_owner_is_awaited_until_its_list_arrives_or_for_twelve_seconds() {
 }
 
 #[test]
+fn a_handover_is_awaited_until_its_list_arrives_or_for_a_second() {
+    let mut awaited = AwaitedLists::default();
+    awaited.on_owner_heard(at_ms(900), node(1));
+    assert!(!awaited.awaits_handover(at_ms(1000)), "it may be dead");
+    awaited.on_release(at_ms(1000), node(1), 5);
+    assert!(awaited.awaits_handover(at_ms(1000)));
+    // The release has overtaken this lease.
+    awaited.on_owner_heard(at_ms(1010), node(1));
+    assert!(awaited.awaits_handover(at_ms(1999)));
+    assert!(!awaited.awaits_handover(at_ms(2000)));
+
+    let mut ledger = Ledger::default();
+    ledger.receive(at_ms(1100), node(1), list(5, 1, &[1]));
+    awaited.end(&awaited.clone().completed(at_ms(1100), &ledger));
+    assert!(!awaited.awaits_handover(at_ms(1100)));
+}
+
+#[test]
 fn a_witness_and_a_long_gone_owner_are_not_awaited() {
     let mut awaited = AwaitedLists::default();
     awaited.on_owner_heard(at_ms(0), node(1));

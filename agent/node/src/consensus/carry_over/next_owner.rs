@@ -104,6 +104,11 @@ impl NextOwner {
         lock(&self.awaited).until().is_some()
     }
 
+    /// See [`AwaitedLists::awaits_handover`].
+    pub fn awaits_handover(&self, now: Instant) -> bool {
+        lock(&self.awaited).awaits_handover(now)
+    }
+
     /// Has the former owner reset a session, within a second.
     pub fn kill(&self, connection: ClientConnection) {
         lock(&self.ledger).order(connection, SessionOrder::Kill);
