@@ -208,6 +208,9 @@ impl<R: Runtime> Driver<R> {
         if let Some(node) = event.possible_owner() {
             next_owner.on_owner_heard(now, node, &self.consensus);
         }
+        if let Some(node) = event.released_survivor() {
+            next_owner.on_survivor_release(now, node);
+        }
         let history = self.consensus.history();
         self.controller.permit_claim(history.may_claim());
         self.controller

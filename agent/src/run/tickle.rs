@@ -126,9 +126,7 @@ impl Tickler {
         // Sessions that have resumed after a pause are no orphans.
         self.scan(&mut period).await;
         let orphans = self.tickles.take_orphans();
-        if !self.next_owner().awaits_handover(boot_now()) {
-            schedule(&mut period, orphans.idle);
-        }
+        schedule(&mut period, orphans.idle);
         hold(&mut period, orphans.all);
         let clock = &self.cx.env.clock;
         let mut scan_due = clock.rest(period.connections.lasts_for());
@@ -226,6 +224,9 @@ impl Tickler {
         if period.schedule.next_at().is_none_or(|at| now < at) {
             return;
         }
+        if self.next_owner().awaits_handover(now) {
+            return period.schedule.postpone(now + HELD_POLL);
+        }
         let facts = self.cx.consensus.facts();
         let passed = self.next_owner().passed();
         let burst = period.schedule.burst(now, |orphan| {
@@ -253,7 +254,7 @@ fn schedule(period: &mut Period, mut orphans: Vec<ClientConnection>) {
     period.schedule.add(boot_now(), orphans);
 }
 
-/// Keeps orphans that an earlier owner may still finish, until none is awaited.
+/// Keeps orphans that may be jobs until no earlier owner is awaited.
 fn hold(period: &mut Period, mut orphans: Vec<ClientConnection>) {
     orphans.retain(|orphan| !period.connections.contains(orphan));
     period.schedule.hold(orphans);

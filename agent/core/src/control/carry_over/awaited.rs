@@ -18,7 +18,7 @@ struct Awaited {
     term: u64,
     heard_at: Instant,
     until: Instant,
-    /// Until when the list may follow a handover, after which the idle connections continue too.
+    /// Until when no client is tickled, because the node has handed over.
     handover_until: Instant,
     /// False while the node may still own the VIPs.
     is_due: bool,
@@ -53,6 +53,13 @@ impl AwaitedLists {
             is_heard: true,
         };
         self.0.insert(node, awaited);
+    }
+
+    /// A survivor has handed over. Its beacon names no term, so the wait for its list is unchanged.
+    pub fn on_survivor_release(&mut self, now: Instant, node: NodeId) {
+        if let Some(awaited) = self.0.get_mut(&node) {
+            awaited.handover_until = now + LIST_WAIT;
+        }
     }
 
     /// An agent that has `started` recently is about to hold the VIPs for the first time. If it has

@@ -401,6 +401,23 @@ fn a_handover_is_awaited_until_its_list_arrives_or_for_a_second() {
 }
 
 #[test]
+fn the_handover_of_a_survivor_is_awaited_unless_its_list_has_arrived() {
+    let mut awaited = AwaitedLists::default();
+    awaited.on_owner_heard(at_ms(900), node(1));
+    awaited.on_survivor_release(at_ms(1000), node(1));
+    assert!(awaited.on_hold(at_ms(1010), |_| true));
+    assert!(awaited.awaits_handover(at_ms(1999)));
+    assert_eq!(awaited.until(), Some(at_ms(12_900)), "jobs wait longer");
+
+    let mut ledger = Ledger::default();
+    ledger.receive(at_ms(1100), node(1), list(5, 1, &[1]));
+    awaited.end(&awaited.clone().completed(at_ms(1100), &ledger));
+    // The survivor repeats its beacon.
+    awaited.on_survivor_release(at_ms(1200), node(1));
+    assert!(!awaited.awaits_handover(at_ms(1200)));
+}
+
+#[test]
 fn a_witness_and_a_long_gone_owner_are_not_awaited() {
     let mut awaited = AwaitedLists::default();
     awaited.on_owner_heard(at_ms(0), node(1));

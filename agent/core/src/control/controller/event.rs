@@ -408,6 +408,16 @@ impl Event {
         }
     }
 
+    /// The survivor that has handed the VIPs over, as this event shows.
+    pub const fn released_survivor(&self) -> Option<NodeId> {
+        match self {
+            Event::Beacon { beacon, .. } if matches!(beacon.kind, BeaconKind::ReleasedTo(_)) => {
+                Some(beacon.node)
+            }
+            _ => None,
+        }
+    }
+
     /// The node that this event shows to be running, while this node holds the VIPs.
     pub const fn sender(&self) -> Option<NodeId> {
         match self {

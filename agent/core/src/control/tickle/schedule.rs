@@ -68,6 +68,11 @@ impl Schedule {
         self.add(now, held.into_iter().collect());
     }
 
+    /// No burst is due before `until`.
+    pub fn postpone(&mut self, until: Instant) {
+        self.next_burst = self.next_burst.max(until);
+    }
+
     /// When the next burst is due. `None`: nothing remains.
     pub fn next_at(&self) -> Option<Instant> {
         let heads = self.rounds.iter().filter_map(VecDeque::front);

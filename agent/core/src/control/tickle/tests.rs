@@ -94,6 +94,17 @@ fn a_held_orphan_is_tickled_only_after_the_wait() {
 }
 
 #[test]
+fn a_postponed_burst_loses_no_orphan() {
+    let mut schedule = Schedule::default();
+    let later = START + Duration::from_millis(50);
+    schedule.add(START, connections(0..3));
+    schedule.postpone(later);
+    assert_eq!(schedule.next_at(), Some(later));
+    assert_eq!(schedule.burst(START, |_| true), []);
+    assert_eq!(schedule.burst(later, |_| true), connections(0..3));
+}
+
+#[test]
 fn an_owner_without_connections_falls_silent() {
     let (mut feed, mut standby) = in_step(&list(0..3));
     exchange(&mut feed, &mut standby, START, &list(0..0), false);

@@ -163,6 +163,11 @@ impl NextOwner {
         self.changed.notify_one();
     }
 
+    /// See [`AwaitedLists::on_survivor_release`].
+    pub(crate) fn on_survivor_release(&self, now: Instant, node: NodeId) {
+        lock(&self.awaited).on_survivor_release(now, node);
+    }
+
     /// Call before each hold of the VIPs.
     pub(crate) fn on_hold<R: Runtime>(&self, now: Instant, consensus: &Consensus<R>) {
         let Some(host) = self.host.get() else { return };
