@@ -144,11 +144,14 @@ impl Failovers {
         let (cx, now) = (&self.cx, self.cx.env.clock.now());
         let has_quorum = cx.driver.ask(move |c| c.has_lost_quorum(now)).await == Some(false);
         let (facts, sessions) = (cx.consensus.facts(), self.counters.open_sessions());
-        if let Some((_, at)) = cx.consensus.carry_over().next_owner.last_thaw() {
+        let next_owner = &cx.consensus.carry_over().next_owner;
+        // A thawed owner can restore the quorum before it has listed the sessions that it finishes.
+        let is_count_final = !next_owner.awaits_list();
+        if let Some((_, at)) = next_owner.last_thaw() {
             lock(&self.takeovers).on_owner_thawed(at, self.tickles.idle_orphans());
         }
         let due = lock(&self.takeovers).step(now, &facts, has_quorum, sessions);
-        if let Some(takeover) = due {
+        if let Some(takeover) = due.filter(|_| is_count_final) {
             cx.consensus.report_takeover(takeover);
         }
     }
@@ -242,7 +245,12 @@ impl Failovers {
                     && concerns_takeover(&account.observations, held)
             })
         };
-        let others = facts.members.values().filter(|m| !has_reported(&m.id));
+        // The observations of a thawed owner can overtake its list, which shows the sessions that it
+        // finishes. The report stays open for that correction.
+        let next_owner = &self.cx.consensus.carry_over().next_owner;
+        let members = facts.members.values();
+        let others =
+            members.filter(|m| !has_reported(&m.id) || next_owner.awaits_thaw(now.boot, m.id));
         let unheard: Vec<String> = others.map(|m| m.name.clone()).collect();
         if before.is_some_and(|course| course.unheard.iter().all(|n| unheard.contains(n))) {
             return None;
@@ -268,8 +276,7 @@ impl Failovers {
         // A later owner may complete the report, and cannot know that the sessions resumed.
         let has_resumed = before.is_some_and(|course| course.sessions == Some(0))
             || (to == Some(self.cx.member.id) && self.cx.data_plane.has_kept_sessions_since(held));
-        let last_thaw = self.cx.consensus.carry_over().next_owner.last_thaw();
-        let has_thawed = last_thaw.is_some_and(|(node, at)| {
+        let has_thawed = next_owner.last_thaw().is_some_and(|(node, at)| {
             from == Some(node) && (held..held + SILENCE_MAX).contains(&at)
         });
         if has_thawed {

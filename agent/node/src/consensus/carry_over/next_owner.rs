@@ -147,6 +147,12 @@ impl NextOwner {
         }
     }
 
+    /// Whether `node` has lost the VIPs in silence, and may still list sessions to finish.
+    pub fn awaits_thaw(&self, now: Instant, node: NodeId) -> bool {
+        let awaited = lock(&self.awaited);
+        awaited.silent_owners(now).any(|silent| silent == node)
+    }
+
     /// The last silent owner that has returned in time with sessions to finish, and when.
     pub fn last_thaw(&self) -> Option<(NodeId, Instant)> {
         *lock(&self.last_thaw)
