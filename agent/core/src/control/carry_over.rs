@@ -41,9 +41,10 @@ pub const EVENT_KIND: &str = "holder";
 pub const CARRIED_MAX: usize = 20_000;
 /// How long a former owner may send after it has last heard an owner.
 pub const PERMIT: Duration = outlasting(2, &[list_interval(CARRIED_MAX); 3]);
-/// How long after a handover the next owner withholds its resets while it lacks the list.
+/// How long after a handover the next owner tickles no client while it lacks the list.
 pub const LIST_WAIT: Duration = outlasting(1, &[list_interval(CARRIED_MAX)]);
-/// The same for a node that has restarted. A call to its previous run may have to time out first.
+/// How long an agent that has just started awaits the list of a node that it has heard. A call to its
+/// previous run may have to time out first.
 pub const LIST_WAIT_AFTER_START: Duration = LIST_WAIT.saturating_add(list_interval(CARRIED_MAX));
 /// How long connections continue after a move, unless a job runs or the node is being emptied.
 pub const FINISH_MAX: Duration = Duration::from_secs(3600);

@@ -13,7 +13,7 @@
 //!
 //! A silent owner may thaw and [finish its connections](super::carry_over). While the next owner awaits
 //! that, it tickles only the orphans that the last list showed as idle. After a handover, it tickles
-//! none until it has the former owner's list, or has waited a second for it.
+//! none until it has the list. If that takes over a second, it tickles the idle ones.
 
 mod feed;
 mod schedule;

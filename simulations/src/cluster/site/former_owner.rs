@@ -53,6 +53,9 @@ pub async fn watch_list(
     call: Boxed<Result<Vec<u8>, CallError>>,
 ) -> Result<Vec<u8>, CallError> {
     from.on_list_sent();
+    if from.is_losing_lists() {
+        return Err(CallError::NoAnswer("in time".to_owned()));
+    }
     // The VIP can move while the list or the reply is in flight.
     let was_owner = answers_for_vip(&universe, to);
     let reply = call.await?;

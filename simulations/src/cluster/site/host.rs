@@ -9,9 +9,10 @@ use crate::cluster::world::wall_of;
 use ha_core::base::id::ServerId;
 use ha_core::base::sync::lock;
 use ha_core::base::time::Instant;
+use ha_core::base::units::millis;
 use ha_core::control::carry_over::{
-    CarriedSession, Connections, EarlyDepartures, FINISH_MAX, PERMIT, PassedConnections, Remainder,
-    SessionOrder,
+    CarriedSession, Connections, EarlyDepartures, FINISH_MAX, LIST_WAIT, PERMIT, PassedConnections,
+    Remainder, SessionOrder,
 };
 use ha_core::control::cut_jobs::Job;
 use ha_core::control::emptying::{OpenSession, Path, SessionState};
@@ -61,6 +62,7 @@ struct State {
     early: EarlyDepartures,
     withhold_until: Option<Instant>,
     handover: Option<Handover>,
+    is_losing_lists: bool,
     /// The gate's count of resets when the sessions paused, until the next hold.
     paused_with: Option<u64>,
     /// The connections that the standbys know as idle.
@@ -143,8 +145,6 @@ impl Host {
             heard_at: self.clock(),
             asked_at: self.clock(),
         });
-        // The next owner awaits the list before it tickles.
-        lock(&self.state).listed_idle.clear();
         if why == ReleaseReason::Finish && self.planted != Planted::HandoverResetsJobs {
             trace::note(&format!("node-{} finishes its connections", self.node));
             self.finish(self.clock() + PERMIT);
@@ -279,9 +279,7 @@ impl Host {
         }
         let withholds = state.withhold_until > Some(self.clock());
         drop(state);
-        let is_tickled = lock(&entry.host.state)
-            .listed_idle
-            .contains(&entry.connection);
+        let is_tickled = entry.host.is_tickled(&entry.connection);
         let is_forgotten =
             self.planted == Planted::TakeoverResetsJobs && entry.host.handover().is_none();
         if withholds && !is_tickled && !is_forgotten {
@@ -289,6 +287,13 @@ impl Host {
         } else {
             Verdict::Reset
         }
+    }
+
+    /// Whether the next owner has tickled a connection of this node, if it lacks the list.
+    fn is_tickled(&self, connection: &ClientConnection) -> bool {
+        let state = lock(&self.state);
+        let is_list_late = |handover: Handover| now() >= handover.at + millis(LIST_WAIT);
+        state.listed_idle.contains(connection) && state.handover.is_none_or(is_list_late)
     }
 
     pub(super) fn handover(&self) -> Option<Handover> {
@@ -301,6 +306,14 @@ impl Host {
         element > Some(self.clock()) && self.gate.carries_sessions(self.clock())
     }
 
+    pub(super) fn set_losing_lists(&self, is_losing: bool) {
+        lock(&self.state).is_losing_lists = is_losing;
+    }
+
+    pub(super) fn is_losing_lists(&self) -> bool {
+        lock(&self.state).is_losing_lists
+    }
+
     pub(super) fn on_list_sent(&self) {
         if let Some(handover) = &mut lock(&self.state).handover {
             handover.asked_at = self.clock();
@@ -309,6 +322,8 @@ impl Host {
 
     pub(super) fn on_owner_heard(&self) {
         let mut state = lock(&self.state);
+        // That owner has the list, which ends its tickles.
+        state.listed_idle.clear();
         if state.paused_with.is_some() {
             // For the judge, this reply is the handover. It holds back no SYN.
             state.handover.get_or_insert(Handover {
@@ -481,7 +496,7 @@ impl Entry {
     /// Only the VIP owner tells the standbys.
     pub fn list_as(&self, is_idle: bool) {
         let listed = &mut lock(&self.host.state).listed_idle;
-        if !is_idle || self.host.gate.is_finishing() {
+        if !is_idle {
             listed.remove(&self.connection);
         } else if self.host.owns_vip() {
             listed.insert(self.connection);

@@ -14,7 +14,7 @@ const PORT_SKEW: u64 = 500;
 const SLOW_FLUSH: Duration = Duration::from_millis(1200);
 
 pub(super) async fn play(site: &Site, event: SiteEvent) {
-    for _ in 0..3 {
+    for round in 0..3 {
         let Some(owner) = site.universe.owner() else {
             return site.violate("liveness: the VIP has no owner after a pause".to_owned());
         };
@@ -36,6 +36,9 @@ pub(super) async fn play(site: &Site, event: SiteEvent) {
                 .await;
             }
             SiteEvent::FrozenOwner => site.suffer(owner, Trouble::Frozen, lasts).await,
+            SiteEvent::FrozenFormerOwner if round == 2 => {
+                freeze_before_list(site, owner, lasts).await;
+            }
             SiteEvent::FrozenFormerOwner => {
                 move_vip(site);
                 world_ms(site.between(1000, 3000)).await;
@@ -53,6 +56,20 @@ pub(super) async fn play(site: &Site, event: SiteEvent) {
             ));
         }
     }
+}
+
+/// The owner hands over, and freezes before its first list has left the machine.
+async fn freeze_before_list(site: &Site, owner: usize, lasts: u64) {
+    let host = site.host(owner).expect("the owner's agent runs");
+    host.set_losing_lists(true);
+    move_vip(site);
+    world_ms(site.between(TICK, 500)).await;
+    site.count(
+        "freezes before the first list",
+        host.handover().is_some().into(),
+    );
+    site.suffer(owner, Trouble::Frozen, lasts).await;
+    host.set_losing_lists(false);
 }
 
 /// Whether the run may cut no job at all.

@@ -42,12 +42,13 @@ impl AwaitedLists {
         self.0.insert(node, awaited);
     }
 
-    /// The node has handed over in `term`. Its list may have overtaken this news.
+    /// The node has handed over in `term`. Its list may have overtaken this news. The node may also
+    /// freeze before it sends the list, so its jobs wait as long as those of a silent owner.
     pub fn on_release(&mut self, now: Instant, node: NodeId, term: u64) {
         let awaited = Awaited {
             term,
             heard_at: Instant::ZERO,
-            until: now + LIST_WAIT,
+            until: now + SILENCE_MAX,
             handover_until: now + LIST_WAIT,
             is_due: true,
             is_heard: true,

@@ -383,12 +383,13 @@ fn a_silent_owner_is_awaited_until_its_list_arrives_or_for_twelve_seconds() {
 }
 
 #[test]
-fn a_handover_is_awaited_until_its_list_arrives_or_for_a_second() {
+fn a_handover_delays_the_tickles_for_a_second_and_the_resets_for_twelve() {
     let mut awaited = AwaitedLists::default();
     awaited.on_owner_heard(at_ms(900), node(1));
     assert!(!awaited.awaits_handover(at_ms(1000)), "it may be dead");
     awaited.on_release(at_ms(1000), node(1), 5);
     assert!(awaited.awaits_handover(at_ms(1000)));
+    assert_eq!(awaited.until(), Some(at_ms(13_000)));
     // The release has overtaken this lease.
     awaited.on_owner_heard(at_ms(1010), node(1));
     assert!(awaited.awaits_handover(at_ms(1999)));
