@@ -112,7 +112,7 @@ fn drains_and_patches_move_the_address_between_jobs() {
             &cluster,
             "rolling-restart --command true --deadline 2s --yes",
             0,
-            "closed at the drain deadline",
+            "the deadline closed 1 session",
         );
         assert!(job.ping().is_err());
         assert_cli(&cluster, "status --check", 0, "OK");
