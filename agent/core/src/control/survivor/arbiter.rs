@@ -377,6 +377,7 @@ impl Arbiter {
             BeaconKind::Resuming => return self.on_resuming(now, other.node),
             BeaconKind::CededTo(node) if node == own.node => {
                 self.resumption.on_cession(now, other.node, other.stamp);
+                self.deference.on_cession(now, other.node);
                 return Reaction::Nothing;
             }
             BeaconKind::OwnerHeard(node) if node == own.node && self.role == Candidate => {
@@ -402,7 +403,7 @@ impl Arbiter {
             self.deference.on_return(now, self.timing);
         }
         if role == Candidate && other.expects_to_claim {
-            self.deference.on_candidate(now, self.timing);
+            self.deference.on_candidate(now, other.node, self.timing);
         }
         // A leader that is unconfirmed or lacks entries may not know every server.
         if self.role == Ready && matches!(role, Standby | Candidate) && own.outranks(other) {

@@ -3,6 +3,7 @@
 //! Only announced rounds count towards a wait, so a node that withholds its beacons cannot claim.
 //! No rule in this file therefore matters for safety.
 
+use crate::base::id::NodeId;
 use crate::base::time::Instant;
 use crate::control::survivor::{SegmentRole, SegmentTiming};
 
@@ -19,6 +20,8 @@ pub(super) struct Deference {
 struct Rival {
     first_heard: Instant,
     last_heard: Instant,
+    /// `None` if several nodes have sent these beacons.
+    sender: Option<NodeId>,
 }
 
 impl Deference {
@@ -40,12 +43,23 @@ impl Deference {
         }
     }
 
-    pub(super) fn on_candidate(&mut self, now: Instant, timing: SegmentTiming) {
+    pub(super) fn on_candidate(&mut self, now: Instant, node: NodeId, timing: SegmentTiming) {
         let known = self.current_rival(now, timing);
+        let is_alone = known.is_none_or(|rival| rival.sender == Some(node));
         self.rival = Some(Rival {
             first_heard: known.map_or(now, |rival| rival.first_heard),
             last_heard: now,
+            sender: is_alone.then_some(node),
         });
+    }
+
+    /// `node` has given up its wait for this node. If no other candidate was heard, no wait is left to
+    /// protect, because `node` would have been silent behind an earlier one.
+    pub(super) fn on_cession(&mut self, now: Instant, node: NodeId) {
+        if self.rival.is_some_and(|rival| rival.sender == Some(node)) {
+            self.rival = None;
+            self.listens_until = self.listens_until.min(now);
+        }
     }
 
     /// Until when a candidate or a ready leader should send no beacon. The time may have passed.
