@@ -377,7 +377,10 @@ impl Arbiter {
             BeaconKind::Resuming => return self.on_resuming(now, other.node),
             BeaconKind::CededTo(node) if node == own.node => {
                 self.resumption.on_cession(now, other.node, other.stamp);
-                self.deference.on_cession(now, other.node);
+                // The sender of an older cession may have begun a new wait.
+                if is_within(now, Some(other.stamp), self.timing.round) {
+                    self.deference.on_cession(now, other.node);
+                }
                 return Reaction::Nothing;
             }
             BeaconKind::OwnerHeard(node) if node == own.node && self.role == Candidate => {

@@ -53,8 +53,8 @@ impl Deference {
         });
     }
 
-    /// `node` has given up its wait for this node. If no other candidate was heard, no wait is left to
-    /// protect, because `node` would have been silent behind an earlier one.
+    /// `node` has just given up its wait for this node. If no other candidate was heard, this node
+    /// stops listening. It has missed one only if that began together with `node`, which is rare.
     pub(super) fn on_cession(&mut self, now: Instant, node: NodeId) {
         if self.rival.is_some_and(|rival| rival.sender == Some(node)) {
             self.rival = None;

@@ -381,7 +381,12 @@ fn a_candidate_that_cedes_is_silent_although_the_last_owner_is_overdue() {
 
 #[test]
 fn the_last_owner_is_not_silent_for_a_candidate_that_has_ceded() {
-    for (candidates, is_silent) in [(&[1][..], false), (&[3, 1], true), (&[3], true)] {
+    for (candidates, asked_at, is_silent) in [
+        (&[1][..], 20_000, false),
+        (&[1], 19_000, true),
+        (&[3, 1], 20_000, true),
+        (&[3], 20_000, true),
+    ] {
         let (now, own) = (at_ms(20_000), beacon(2, Ready));
         let mut arbiter = standby();
         arbiter.preserve_waits(at_ms(12_000), true);
@@ -391,10 +396,10 @@ fn the_last_owner_is_not_silent_for_a_candidate_that_has_ceded() {
             arbiter.on_beacon(now, &own, &beacon(from, Candidate), Some(now));
         }
         assert!(arbiter.defers_until(now).is_some());
-        let cession = told(1, BeaconKind::CededTo(node(2)), 20_000);
+        let cession = told(1, BeaconKind::CededTo(node(2)), asked_at);
         arbiter.on_beacon(now, &own, &cession, None);
         let defers = arbiter.defers_until(now).is_some();
-        assert_eq!(defers, is_silent, "{candidates:?}");
+        assert_eq!(defers, is_silent, "{candidates:?}, {asked_at} ms");
     }
 }
 
