@@ -41,7 +41,8 @@ pub const EVENT_KIND: &str = "holder";
 pub const CARRIED_MAX: usize = 20_000;
 /// How long a former owner may send after it has last heard an owner.
 pub const PERMIT: Duration = outlasting(2, &[list_interval(CARRIED_MAX); 3]);
-/// How long after a handover the next owner tickles no client while it lacks the list.
+/// How long a list and its reply may take without a pause. After a handover, the next owner delays
+/// its tickles for as long.
 pub const LIST_WAIT: Duration = outlasting(1, &[list_interval(CARRIED_MAX)]);
 /// How long an agent that has just started awaits the list of a node that it has heard. A call to its
 /// previous run may have to time out first.

@@ -12,8 +12,8 @@
 //! owner, which may have restarted, and keeps them until that owner has tickled them.
 //!
 //! A silent owner may thaw and [finish its connections](super::carry_over). While the next owner awaits
-//! that, it tickles only the orphans that the last list showed as idle. After a handover, it tickles
-//! none until it has the list. If that takes over a second, it tickles the idle ones.
+//! that, it tickles only the orphans that the last list showed as idle. After a handover, it first
+//! waits up to a second for the former owner's list.
 
 mod feed;
 mod schedule;

@@ -63,7 +63,7 @@ impl<R: Runtime> ActionExecutor<'_, R> {
             } => self.drop_addresses(why, number, sessions),
             Action::ResetSessions => {
                 let former_owner = &self.consensus.carry_over().former_owner;
-                former_owner.on_drop(SessionFate::Reset);
+                former_owner.on_drop(self.env.clock.now(), SessionFate::Reset);
                 self.env
                     .addresses
                     .release(ReleaseReason::Ended, Box::new(|| {}));
@@ -289,7 +289,8 @@ impl<R: Runtime> ActionExecutor<'_, R> {
         } else {
             SessionFate::Reset
         };
-        let ownership = consensus.carry_over().former_owner.on_drop(listed);
+        let now = self.env.clock.now();
+        let ownership = consensus.carry_over().former_owner.on_drop(now, listed);
         if sessions == SessionFate::Finish {
             let carry_over = consensus.carry_over().clone();
             let overdue = self.env.clock.sleep(PAUSE_MAX);

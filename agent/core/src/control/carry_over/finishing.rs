@@ -107,9 +107,12 @@ impl Finishing {
         }
     }
 
-    /// The connections were paused before the move, so a job may look idle until TCP retransmits.
-    pub fn allow_for_pause(&mut self) {
-        self.recovered_at = self.began + SILENCE_MAX;
+    /// After a pause, a job may look idle until TCP retransmits. The connections have paused if the
+    /// loss of the VIPs was an accident, or if this node has been frozen since it dropped them.
+    pub fn allow_for_pause(&mut self, dropped_at: Instant, is_accident: bool) {
+        if is_accident || self.began >= dropped_at + LIST_WAIT {
+            self.recovered_at = self.began + SILENCE_MAX;
+        }
     }
 
     pub const fn macs(&self) -> &BTreeMap<IpAddr, Mac> {

@@ -206,6 +206,25 @@ fn a_pause_ends_neither_a_small_job_nor_its_close() {
     }
 }
 
+#[test]
+fn a_pause_before_the_first_list_ends_no_small_job() {
+    for (began, is_accident, is_kept) in
+        [(100, false, false), (100, true, true), (5000, false, true)]
+    {
+        let open = sessions([1], true);
+        let remainder = Remainder {
+            macs: [(VIP, MAC)].into(),
+            connections: Vec::new(),
+        };
+        let mut finishing = Finishing::new(at_ms(began), &facts(), remainder, &open);
+        finishing.allow_for_pause(at_ms(0), is_accident);
+        finishing.list(at_ms(began), &open);
+        finishing.on_owner(node(2), at_ms(began));
+        finishing.list(at_ms(began + 250), &sessions([1], false));
+        assert_eq!(finishing.has_jobs(), is_kept, "{began} ms, {is_accident}");
+    }
+}
+
 /// The second in which the carry-over ends, given each second's owner and misdirected client.
 fn misdirected_at(owner: fn(u64) -> Option<NodeId>, client: fn(u64) -> Option<u64>) -> Option<u64> {
     let mut finishing = moved(&[], &sessions([1], true));
@@ -383,13 +402,12 @@ fn a_silent_owner_is_awaited_until_its_list_arrives_or_for_twelve_seconds() {
 }
 
 #[test]
-fn a_handover_delays_the_tickles_for_a_second_and_the_resets_for_twelve() {
+fn a_handover_delays_the_tickles_until_its_list_arrives_or_for_a_second() {
     let mut awaited = AwaitedLists::default();
     awaited.on_owner_heard(at_ms(900), node(1));
     assert!(!awaited.awaits_handover(at_ms(1000)), "it may be dead");
     awaited.on_release(at_ms(1000), node(1), 5);
     assert!(awaited.awaits_handover(at_ms(1000)));
-    assert_eq!(awaited.until(), Some(at_ms(13_000)));
     // The release has overtaken this lease.
     awaited.on_owner_heard(at_ms(1010), node(1));
     assert!(awaited.awaits_handover(at_ms(1999)));
@@ -399,6 +417,23 @@ fn a_handover_delays_the_tickles_for_a_second_and_the_resets_for_twelve() {
     ledger.receive(at_ms(1100), node(1), list(5, 1, &[1]));
     awaited.end(&awaited.clone().completed(at_ms(1100), &ledger));
     assert!(!awaited.awaits_handover(at_ms(1100)));
+}
+
+#[test]
+fn a_handover_delays_the_resets_until_its_list_arrives_or_for_twelve_seconds() {
+    for (listed_at, done_at) in [(None, 13_000), (Some(6000), 6000)] {
+        let mut awaited = AwaitedLists::default();
+        let mut ledger = Ledger::default();
+        awaited.on_release(at_ms(1000), node(1), 5);
+        for ms in (1000..=done_at).step_by(500) {
+            assert_eq!(awaited.until(), Some(at_ms(13_000)), "{ms} ms");
+            if listed_at == Some(ms) {
+                ledger.receive(at_ms(ms), node(1), list(5, 1, &[1]));
+            }
+            awaited.end(&awaited.clone().completed(at_ms(ms), &ledger));
+        }
+        assert_eq!(awaited.until(), None);
+    }
 }
 
 #[test]

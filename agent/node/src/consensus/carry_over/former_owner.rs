@@ -44,6 +44,7 @@ struct State {
     ownership: u64,
     /// The term of the last release, or 0.
     term: u64,
+    dropped_at: Instant,
     /// No owner has answered since an accidental loss, so this node may still regain the VIPs.
     is_paused: bool,
     has_jobs: bool,
@@ -108,12 +109,13 @@ impl FormerOwner {
     }
 
     /// Call before the VIPs are released. Returns the argument for [`FormerOwner::on_released`].
-    pub(crate) fn on_drop(&self, sessions: SessionFate) -> u64 {
+    pub(crate) fn on_drop(&self, now: Instant, sessions: SessionFate) -> u64 {
         let mut state = lock(&self.state);
         if sessions == SessionFate::Reset {
             state.stage = Stage::Standby;
         } else if state.stage == Stage::Owner {
             state.stage = Stage::Releasing;
+            state.dropped_at = now;
             state.is_paused = sessions == SessionFate::Pause;
             (state.has_jobs, state.is_overdue) = (true, false);
         }
@@ -263,8 +265,8 @@ impl<R: Runtime> Task<'_, R> {
             Some((_, finishing)) => finishing,
             None => Finishing::new(now, &facts, remainder.unwrap_or_default(), &open),
         };
-        if is_first && state.is_paused {
-            finishing.allow_for_pause();
+        if is_first {
+            finishing.allow_for_pause(state.dropped_at, state.is_paused);
         }
         let connections = finishing.list(now, &open);
         let sessions = connections.values().flatten().count();
